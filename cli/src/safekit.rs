@@ -1,7 +1,7 @@
 //! The words of SafeKit: turns a command line of `safekit` into one of `skcli`.
 //!
 //! Scripts and checkers of SafeKit's packages call `$SAFE/safekit`, and people type it by habit. `table` has every verb with its
-//! answer, and `docs/guide/coming-from-safekit.md` shows that table. What has no exact translation is refused, never guessed.
+//! answer, and `docs/reference/safekit.md` shows that table. What has no exact translation is refused, never guessed.
 
 mod table;
 

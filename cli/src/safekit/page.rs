@@ -1,4 +1,4 @@
-//! Goal: `docs/guide/coming-from-safekit.md` says what the program does. Method: make its tables from the code and compare.
+//! Goal: `docs/reference/safekit.md` says what the program does. Method: make its tables from the code and compare.
 //! `UPDATE_TESTDATA=1` writes them into the page.
 
 use super::table::{Answer, TABLE, Takes, Verb};
@@ -112,7 +112,7 @@ fn rows(of: impl Fn(&Verb) -> Option<String>) -> String {
 
 #[test]
 fn the_page_for_people_from_safekit_is_true() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guide/coming-from-safekit.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/safekit.md");
     let page = std::fs::read_to_string(&file).unwrap();
     let mut expected = page.clone();
     for (heading, rows) in [
@@ -138,10 +138,7 @@ fn the_page_for_people_from_safekit_is_true() {
 fn the_words_on_the_page_are_in_the_glossary() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let read = |name: &str| std::fs::read_to_string(docs.join(name)).unwrap();
-    let (page, glossary) = (
-        read("guide/coming-from-safekit.md"),
-        read("reference/glossary.md"),
-    );
+    let (page, glossary) = (read("reference/safekit.md"), read("reference/glossary.md"));
     let words = page.split("\n## Words\n").nth(1).unwrap();
     let table = words.split("\n## ").next().unwrap().lines();
     let rows = table.filter(|line| line.starts_with('|')).skip(2);

@@ -41,6 +41,11 @@ const DATABASE: &[Part] = &[
     Section("protect", "Read the plan"),
     Section("protect", "Protect it"),
     Section("monitoring", "Health"),
+    Section("clouds", "The health check"),
+    Section("console", "Log in"),
+    Section("console", "The certificate"),
+    Work("s1", "rm /root/console.pem"),
+    Section("coming-from-safekit", "Keep your commands"),
     Section("monitoring", "Run a drill"),
     Section("monitoring", "Nagios, Icinga and Zabbix"),
     Healthy,
@@ -105,12 +110,19 @@ const DATABASE: &[Part] = &[
 const CONTAINERS: &[Part] = &[
     Section("containers", "Protect a project"),
     Healthy,
+    Work("s1", "echo kept >/srv/shop/uploads/page"),
+    Section("containers", "Back up and restore"),
+    Healthy,
+    Work("s1", "grep kept /srv/shop/uploads/page"),
     Section("containers", "When a server fails"),
 ];
 const GUEST: &[Part] = &[
     Work("s1", "vm create erp 50 /var/lib/libvirt/images/erp.raw"),
     Until("s1", "exec 3<>/dev/tcp/10.77.1.50/23"),
     Section("virtual-machines", "Protect a guest"),
+    Healthy,
+    Section("virtual-machines", "Back up and restore"),
+    Until("s1", "exec 3<>/dev/tcp/10.77.1.50/23"),
     Healthy,
     Section("virtual-machines", "Move it"),
     Healthy,
@@ -123,10 +135,13 @@ const FARM: &[Part] = &[
     Section("farms", "Protect an existing web server"),
     Section("farms", "Drain a server"),
 ];
+const TEMPLATE: &[Part] = &[Section("applications", "Use a template"), Healthy];
 
 #[test]
 fn every_transcript_is_typed_by_a_test() {
-    let parts = [DATABASE, CONTAINERS, GUEST, FARM].into_iter().flatten();
+    let parts = [DATABASE, CONTAINERS, GUEST, FARM, TEMPLATE]
+        .into_iter()
+        .flatten();
     let typed = Vec::from_iter(parts.filter_map(|part| match part {
         Section(page, heading) => Some((path(page), *heading)),
         Work(..) | Until(..) | Healthy | Cut(_) | PowerOn(_) => None,
@@ -189,6 +204,14 @@ fn the_guide_to_farms_is_true_on_booted_systems() {
     let pair = Pair::with_packages(Image::Debian13, "nginx-light");
     pair.on_both(INSTALL);
     play(pair, FARM);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn the_guide_to_templates_is_true_on_booted_systems() {
+    let pair = Pair::with_packages(Image::Debian13, "nginx-light");
+    pair.form_cluster();
+    play(pair, TEMPLATE);
 }
 
 fn path(page: &str) -> String {
