@@ -12,17 +12,23 @@ use crate::output::Output;
 use crate::render::{cluster as text, json, placement};
 use api::console::v1::AcceptRequest;
 use api::v1::{
-    ClusterPlanRequest, ClusterStateRequest, CreateTokenRequest, EventsRequest, InitRequest,
-    JoinRequest, LeaseProfile, LeaveRequest, RemoveRequest, RenewCertificateRequest,
+    ClusterPlanRequest, ClusterStateReply, ClusterStateRequest, CreateTokenRequest, EventsRequest,
+    InitRequest, JoinRequest, LeaseProfile, LeaveRequest, RemoveRequest, RenewCertificateRequest,
     SetMemberRequest,
 };
 use std::fs;
+use std::time::{Duration, Instant};
 use tokio_stream::StreamExt;
 
 /// `join` returns when the new member has caught up with the log.
 const JOIN_WAIT_S: u64 = 60;
 /// A change may have to wait for a leader, and `leave` until the vote of this server has ended.
 const CHANGE_WAIT_S: u64 = 60;
+/// The daemon gives its applications 350 s to stop.
+const LEAVE_MAX: Duration = Duration::from_secs(400);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The reason with which a daemon of any release refuses `state` before it has joined.
+const NO_CLUSTER: &str = "this server belongs to no cluster";
 
 pub(crate) async fn run(
     verb: &ClusterVerb,
@@ -129,7 +135,30 @@ async fn leave(args: &Leave, daemon: &DaemonClient, output: &Output) -> Result<u
     confirm(&plan.lines, &args.sure)?;
     request.dry_run = false;
     let reply = answer(CHANGE_WAIT_S, daemon.cluster().await?.leave(request)).await?;
+    until_left(daemon).await?;
     output.changed(&reply.lines)
+}
+
+/// The state of the cluster; `None` if this server belongs to none.
+pub(super) async fn membership(
+    daemon: &DaemonClient,
+) -> Result<Option<ClusterStateReply>, Failure> {
+    match answer(0, daemon.cluster().await?.state(ClusterStateRequest {})).await {
+        Err(Failure::Refused { explained, .. }) if explained.why == NO_CLUSTER => Ok(None),
+        state => state.map(Some),
+    }
+}
+
+/// A daemon that leaves first stops its applications. It then restarts, and does not respond meanwhile.
+pub(super) async fn until_left(daemon: &DaemonClient) -> Result<(), Failure> {
+    let began = Instant::now();
+    while !matches!(membership(daemon).await, Ok(None)) {
+        if began.elapsed() >= LEAVE_MAX {
+            return Err(Failure::Silent { after: LEAVE_MAX });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Proceeds as `leave` does.

@@ -22,12 +22,12 @@ pub(crate) struct FakeDaemon {
 
 impl FakeDaemon {
     pub(crate) fn start() -> FakeDaemon {
-        FakeDaemon::answering(cluster::Calls { is_member: true })
+        FakeDaemon::answering(cluster::Calls::new(true))
     }
 
     /// A daemon that says so when it is asked for its cluster.
     pub(crate) fn without_cluster() -> FakeDaemon {
-        FakeDaemon::answering(cluster::Calls { is_member: false })
+        FakeDaemon::answering(cluster::Calls::new(false))
     }
 
     fn answering(calls: cluster::Calls) -> FakeDaemon {

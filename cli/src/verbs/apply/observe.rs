@@ -7,15 +7,13 @@ use super::wish::{drill_of, files_of};
 use super::{Run, machine};
 use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
 use crate::failure::Failure;
+use crate::verbs::cluster::membership;
 use api::console::v1::{Setup, SetupRequest};
 use api::v1::{
-    ClusterStateReply, ClusterStateRequest, ConfigurationRequest, CopyPlace, ModuleListRequest,
-    ModuleRequest, ModuleStateReply,
+    ClusterStateReply, ConfigurationRequest, CopyPlace, ModuleListRequest, ModuleRequest,
+    ModuleStateReply,
 };
 use std::path::Path;
-
-/// The reason with which a daemon of any release refuses `state` before it has joined.
-const NO_CLUSTER: &str = "this server belongs to no cluster";
 
 impl Run<'_> {
     pub(super) async fn observe(&self, with_units: bool) -> Result<Seen, Failure> {
@@ -74,11 +72,7 @@ impl Run<'_> {
 
     /// `None`: this machine is in no cluster.
     pub(super) async fn cluster(&self) -> Result<Option<ClusterStateReply>, Failure> {
-        let mut cluster = self.daemon.cluster().await?;
-        match answer(0, cluster.state(ClusterStateRequest {})).await {
-            Err(Failure::Refused { explained, .. }) if explained.why == NO_CLUSTER => Ok(None),
-            state => state.map(Some),
-        }
+        membership(self.daemon).await
     }
 
     async fn installed(&self, state: ModuleStateReply) -> Result<Installed, Failure> {

@@ -3,18 +3,17 @@
 use super::file::Lease;
 use super::plan::{Step, choose_copy};
 use super::wish::Wish;
-use super::{LOOK_EVERY, Run, machine, stopped};
+use super::{Run, machine, stopped};
 use crate::author::author;
 use crate::connection::{CONFIGURE_WAIT_S, PACKAGE_WAIT_S, answer};
 use crate::failure::Failure;
+use crate::verbs::cluster::until_left;
 use api::v1::{
     ConfigureRequest, CreateTokenRequest, DisableUnitsRequest, InitRequest, InstallRequest,
     JoinRequest, LeaseProfile, LeaveRequest, ModuleRequest,
 };
-use std::time::{Duration, Instant};
 
 const JOIN_WAIT_S: u64 = 60;
-const RESTART_MAX: Duration = Duration::from_secs(60);
 /// The servers race for a store, which may be far away.
 const TIEBREAKER_WAIT_S: u64 = 600;
 /// A database may take minutes to stop, on each server.
@@ -177,7 +176,6 @@ impl Run<'_> {
         Ok(reply.plan)
     }
 
-    /// The daemon starts anew when it leaves, and does not answer meanwhile.
     async fn dissolve(&self) -> Result<(), Failure> {
         let request = LeaveRequest {
             alone: true,
@@ -185,14 +183,7 @@ impl Run<'_> {
             author: author(),
         };
         answer(0, self.daemon.cluster().await?.leave(request)).await?;
-        let began = Instant::now();
-        while !matches!(self.cluster().await, Ok(None)) {
-            if began.elapsed() >= RESTART_MAX {
-                return Err(Failure::Silent { after: RESTART_MAX });
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-        Ok(())
+        until_left(self.daemon).await
     }
 
     /// Returns false when the machine is invited already.

@@ -10,10 +10,21 @@ use api::v1::{
     TestTiebreakerReply, TestTiebreakerRequest, TiebreakerServer, TiebreakerStateRequest,
     TiebreakerView, UnsetTiebreakerRequest,
 };
-use tonic::{Request, Response, Status};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tonic::{Code, Request, Response, Status};
 
 pub(super) struct Calls {
-    pub(super) is_member: bool,
+    is_member: bool,
+    has_left: AtomicBool,
+}
+
+impl Calls {
+    pub(super) fn new(is_member: bool) -> Calls {
+        Calls {
+            is_member,
+            has_left: AtomicBool::new(false),
+        }
+    }
 }
 
 #[tonic::async_trait]
@@ -61,6 +72,7 @@ impl Cluster for Calls {
 
     async fn leave(&self, request: Request<LeaveRequest>) -> Result<Response<ChangeReply>, Status> {
         let request = request.into_inner();
+        self.has_left.store(!request.dry_run, Ordering::SeqCst);
         said(format!(
             "leave alone {} dry {} by {}",
             request.alone, request.dry_run, request.author
@@ -137,6 +149,14 @@ impl Cluster for Calls {
         &self,
         _: Request<ClusterStateRequest>,
     ) -> Result<Response<ClusterStateReply>, Status> {
+        if self.has_left.load(Ordering::SeqCst) {
+            let why = "this server belongs to no cluster".to_owned();
+            return Err(super::module::refuse(
+                Code::FailedPrecondition,
+                "no state",
+                why,
+            ));
+        }
         if !self.is_member {
             return Err(Status::failed_precondition("there is no cluster"));
         }

@@ -15,7 +15,7 @@ use tonic::{Code, Request, Response, Status};
 
 pub(super) struct Calls;
 
-fn refuse(code: Code, what: &str, why: String) -> Status {
+pub(super) fn refuse(code: Code, what: &str, why: String) -> Status {
     let explained = Explained {
         what: what.into(),
         why,

@@ -19,6 +19,8 @@ use crate::{Error, Result, guard, tree};
 const STABLE_AFTER: Duration = Duration::from_secs(3);
 const PORTS_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// These serve the guests of libvirt, which are listed themselves.
+const OF_GUESTS: [&str; 2] = ["virtlockd.service", "virtlogd.service"];
 
 /// Lists the services that could be protected.
 #[derive(Serialize, Deserialize)]
@@ -71,7 +73,7 @@ impl ListServices {
         };
         Ok(services(&Systemd::of(root), &processes)?
             .iter()
-            .filter(|it| !is_among(it.id(), &guarded))
+            .filter(|it| !is_among(it.id(), &guarded) && !OF_GUESTS.contains(&it.id()))
             .map(service)
             .collect())
     }

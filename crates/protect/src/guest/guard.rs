@@ -131,6 +131,12 @@ impl GuestGuard {
         Path::new(HOOK_DIRECTORY).join(format!("{HOOK_PREFIX}{}", self.module))
     }
 
+    /// The modules that have a hook on this server.
+    pub fn blocking_modules() -> Vec<String> {
+        let module = |hook: &Path| Some(tree::name(hook).strip_prefix(HOOK_PREFIX)?.to_owned());
+        hooks().iter().filter_map(|it| module(&it.0)).collect()
+    }
+
     /// The guest that the hook blocks.
     pub fn blocked(&self) -> Option<String> {
         guest_of_hook(&self.hook())

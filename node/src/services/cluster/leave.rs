@@ -11,11 +11,13 @@ use consensus::state::command::RemoveMember;
 use super::members::{MemberChange, change};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::protection::unblocking::risks_of_leaving;
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::Refusal;
 
 /// How long a member that leaves waits until the others no longer need its vote.
 const VOTE_GOES_DEADLINE: Duration = Duration::from_secs(20);
+const WHAT: &str = "this server did not leave the cluster";
 const SET_ASIDE: &str = "the keys, the log and the module directories of this server are moved away and saved; replicated files stay where they are";
 const STAYS_MEMBER: &str =
     "the other members still count this server as a member, and its vote as missing";
@@ -24,7 +26,14 @@ pub(super) async fn leave(
     daemon: &Arc<Daemon>,
     request: LeaveRequest,
 ) -> Result<ChangeReply, Refusal> {
-    const WHAT: &str = "this server did not leave the cluster";
+    let blocked = risks_of_leaving(daemon.paths.root(), WHAT).await?;
+    Ok(end_membership(daemon, request).await?.followed_by(blocked))
+}
+
+async fn end_membership(
+    daemon: &Arc<Daemon>,
+    request: LeaveRequest,
+) -> Result<ChangeReply, Refusal> {
     if let (Some(why), true) = (daemon.unfit(), request.alone) {
         return Ok(forget_unfit(daemon, &why, request.dry_run));
     }

@@ -17,6 +17,7 @@ pub(in crate::services) mod replacement;
 pub(in crate::services) mod rollout;
 mod runner;
 mod steps;
+pub(in crate::services) mod unblocking;
 mod unprotecting;
 
 use std::sync::Arc;

@@ -115,6 +115,15 @@ impl Pair {
         );
     }
 
+    /// Follows the advice that `cluster leave` prints, without a pause in between.
+    #[track_caller]
+    pub(super) fn leave_and_unblock(&self, server: &str, module: &str) {
+        let script = format!(
+            "$(skcli cluster leave --alone --yes | grep -o 'skcli unprotect {module} --force') --yes"
+        );
+        self.run(server, &script);
+    }
+
     /// Runs this file of `console/tests` on the client, with a link to the console of s1.
     pub(super) fn browse(&self, file: &str) {
         let link = self.until(

@@ -268,3 +268,15 @@ fn regression_a_directory_in_use_is_refused_before_the_guest_is_paused() {
     );
     pair.run("s1", "skcli protect --vm erp --dry-run");
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_last_server_leaves_and_runs_its_guest_without_sidekick() {
+    let pair = hosts(Image::Vm);
+    drop(protected(&pair, "raw"));
+    assert!(!pair.run("s1", "skcli protect").contains("virtlogd"));
+    pair.cut("s2");
+    pair.leave_and_unblock("s1", "erp");
+    pair.run("s1", "virsh start erp");
+    pair.until("s1", "exec 3<>/dev/tcp/10.77.1.50/23");
+}

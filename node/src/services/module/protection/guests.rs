@@ -7,7 +7,7 @@ use api::features::Feature;
 use api::plan::{Line, Plan};
 use api::v1::{
     ChangeReply, ConfigureRequest, GuestView, InstallRequest, ModuleRequest, ProtectReply,
-    ProtectRequest, UnprotectRequest,
+    ProtectRequest,
 };
 use consensus::state::{MirrorRecord, ModuleName, Wanted};
 use module::template::{escaped, vm};
@@ -15,7 +15,6 @@ use module::{CONFIGURATION, Package};
 use protect::application::elements;
 use protect::guest::Guest;
 use protect::guest::adoption::ConvertGuest;
-use protect::guest::guard::GuestGuard;
 use protect::guest::layout::{Layout, Method, PlanGuest};
 use protect::guest::migration::CancelMove;
 use protect::guest::observation::ListGuests;
@@ -33,7 +32,6 @@ use crate::services::module::control::start;
 use crate::services::module::setup::{config, install, preflight, uninstall};
 use crate::services::observer::probes::guest::view_of;
 use crate::services::rpc::arguments::parse;
-use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_mirror, newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
 use crate::services::rpc::task;
@@ -414,50 +412,6 @@ fn plan(layout: &Layout, module: &str, [here, there]: [&str; 2]) -> Plan {
     lines.push(Line::risk("a running guest pauses while its memory is saved and restored; if it cannot be saved, it reboots"));
     lines.extend(layout.risks.iter().map(Line::risk));
     lines
-}
-
-/// Removes the hook of an uninstalled module from this server. `None` if it has none.
-pub(super) async fn unblock(
-    member: &Member,
-    request: &UnprotectRequest,
-) -> Result<Option<ChangeReply>, Refusal> {
-    let (module, server) = (&request.module, member.name());
-    let guard = GuestGuard::new(member.paths.root(), module);
-    let hook = store::StateFile::new(guard.hook());
-    let Some(guest) = STATE.run(WHAT, move || Ok(guard.blocked())).await? else {
-        return Ok(None);
-    };
-    if !request.force {
-        let why = format!(
-            "{module} is uninstalled; the guest {guest} stays blocked on {server}, because the other server may run it, with newer data"
-        );
-        return Err(Refusal::not_now(WHAT, why)
-            .next(format!("skcli unprotect {module} --force    # unblocks it")));
-    }
-    let step = format!(
-        "on {server}, the guest {guest} can be started again, and starts at boot if it has autostart"
-    );
-    if request.dry_run {
-        return Ok(Some(ChangeReply::new(
-            api::plan::simple(
-                step,
-                format!(
-                    "the disks of {server} may be stale; to remove that copy, first run: {}",
-                    module::shell_words(&[
-                        "virsh",
-                        "undefine",
-                        &guest,
-                        "--nvram",
-                        "--snapshots-metadata"
-                    ])
-                ),
-            ),
-            0,
-        )));
-    }
-    tracing::info!(module, author = request.author, guest, "unblocking a guest");
-    STATE.run(WHAT, move || hook.remove()).await?;
-    Ok(Some(ChangeReply::new([step], 0)))
 }
 
 pub(super) async fn cancel_move(

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, UnprotectRequest};
 use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
-use protect::compose::guard::ContainerGuard;
-use protect::guard::{Release, blocked};
 
 use super::joined;
 use super::runner::Runner;
+use super::unblocking::unblock;
 use crate::core::cluster::operation::{Operation, Step};
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
-use crate::member::Member;
+use crate::membership::leave;
+use crate::services::cluster::join::host_name;
 use crate::services::module::control::copy_check;
 use crate::services::module::maintenance::is_up;
 use crate::services::module::setup::config;
@@ -21,7 +21,6 @@ use crate::services::rpc::arguments::parse;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::Refusal;
-use crate::services::rpc::task;
 
 const WHAT: &str = "nothing was changed";
 
@@ -30,6 +29,10 @@ pub(super) async fn unprotect(
     request: UnprotectRequest,
 ) -> Result<ChangeReply, Refusal> {
     let module: ModuleName = parse(WHAT, "module name", &request.module)?;
+    let paths = daemon.paths.clone();
+    if daemon.member().is_none() && STATE.run(WHAT, move || Ok(leave::is_clean(&paths))).await? {
+        return unblock(daemon.paths.root(), &host_name(), request).await;
+    }
     let member = require_member(&daemon, WHAT)?;
     let state = newest_state(&member, WHAT).await?;
     if let Some(record) = state.farm(&module) {
@@ -42,10 +45,7 @@ pub(super) async fn unprotect(
         return Box::pin(farm.unprotect(&record.outline(), &request)).await;
     }
     let Some(record) = state.modules.get(&module) else {
-        if let Some(reply) = super::guests::unblock(&member, &request).await? {
-            return Ok(reply);
-        }
-        return unblock(&member, request).await;
+        return unblock(daemon.paths.root(), member.name().as_str(), request).await;
     };
     let package = config::read_package(&member, WHAT, &record.package).await?;
     let units = &package.configuration().units;
@@ -169,76 +169,4 @@ fn remainder(
         lines.push(Line::info("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced"));
     }
     lines
-}
-
-/// Removes the drop-ins of an uninstalled module from this server.
-async fn unblock(member: &Member, request: UnprotectRequest) -> Result<ChangeReply, Refusal> {
-    let (root, module, name) = (
-        member.paths.root().to_owned(),
-        request.module,
-        member.name(),
-    );
-    let (guard, key) = (ContainerGuard::new(&root, &module), module.clone());
-    let checked = guard.clone();
-    let (units, has_containers) = STATE
-        .run(WHAT, move || {
-            Ok((
-                blocked(&root).remove(&key).unwrap_or_default(),
-                !checked.installed().is_empty(),
-            ))
-        })
-        .await?;
-    if units.is_empty() && !has_containers {
-        return Err(Refusal::unknown(
-            WHAT,
-            format!("there is no module {module}, and it blocks no unit on {name}"),
-        )
-        .next("skcli module list"));
-    }
-    let parts = if units.is_empty() {
-        "containers"
-    } else {
-        "units"
-    };
-    if !request.force {
-        let why = format!(
-            "{module} is uninstalled; its {parts} stay blocked on {name}, because the other server may have newer data"
-        );
-        return Err(Refusal::not_now(WHAT, why).next(format!(
-            "skcli unprotect {module} --force    # unblocks them"
-        )));
-    }
-    let mut steps = Vec::new();
-    if !units.is_empty() {
-        steps.push(format!(
-            "these units can be started again, and start at boot if they are enabled: {}",
-            joined(&units)
-        ));
-    }
-    steps.extend(has_containers.then(|| "the containers can start at boot again; `compose up -d --force-recreate` restores their restart policies".to_owned()));
-    let step = format!("on {name}, {}", steps.join("; "));
-    if request.dry_run {
-        return Ok(ChangeReply::new(
-            api::plan::simple(step, format!("the data of {name} may be stale")),
-            0,
-        ));
-    }
-    tracing::info!(module, author = request.author, ?units, "unblocking units");
-    if has_containers {
-        STATE
-            .run(WHAT, move || guard.remove().map_err(std::io::Error::other))
-            .await?;
-    }
-    task::run(
-        member,
-        member.id(),
-        WHAT,
-        Release {
-            module,
-            start: Vec::new(),
-            directories: Vec::new(),
-        },
-    )
-    .await?;
-    Ok(ChangeReply::new([step], 0))
 }

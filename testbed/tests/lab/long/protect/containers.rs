@@ -403,3 +403,21 @@ fn a_project_with_external_networks_returns_after_reboots() {
         assert_eq!(pair.run(server, RUNNING), "");
     }
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_last_server_leaves_and_runs_its_project_without_sidekick() {
+    let pair = boot(DOCKER);
+    let mut orders = Orders(&pair, Vec::new());
+    pair.run("s1", PROTECT);
+    pair.wait_healthy();
+    orders.add("s1", "10.77.1.100");
+    pair.cut("s1");
+    orders.add("s2", "10.77.1.100");
+    pair.leave_and_unblock("s2", "shop");
+    pair.run("s2", &format!("{UP} --force-recreate"));
+    orders.add("s2", "10.77.1.2");
+    pair.cut("s2");
+    pair.power_on("s2");
+    orders.add("s2", "10.77.1.2");
+}

@@ -1,8 +1,12 @@
 //! Log rotation, package updates, a major upgrade and forgotten units.
 
-use testbed::guest::Image;
+use testbed::guest::{Fault, Image};
 
 use super::Pair;
+
+const PERSISTENT_REDIS: &str = "redis-cli config set appendonly yes; redis-cli config rewrite";
+const PROTECT_REDIS: &str =
+    "skcli protect redis-server --name db --address 10.77.1.100 --yes; redis-cli set order kept";
 
 const LOGGER: &str = r"mkdir -p /srv/logger
 printf '#!/bin/sh\nexec 3>>/srv/logger/audit; exec sleep infinity\n' | install /dev/stdin /usr/local/bin/logger-app
@@ -223,4 +227,42 @@ fn regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
         );
         pair.run("s1", &format!("pg_conftool show work_mem | grep {size}"));
     }
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_last_server_leaves_and_runs_its_application_without_sidekick() {
+    let pair = Pair::boot(Image::Debian13, "redis-server", PERSISTENT_REDIS);
+    pair.run("s1", PROTECT_REDIS);
+    pair.cut("s2");
+    pair.leave_and_unblock("s1", "db");
+    pair.run(
+        "s1",
+        "systemctl start redis-server; redis-cli get order | grep kept",
+    );
+    pair.guest("s1").suffer(Fault::Reboot).unwrap();
+    pair.guest("s1").wait_booted().unwrap();
+    pair.until("s1", "redis-cli get order | grep kept");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_new_cluster_takes_a_protected_application_from_its_kept_package() {
+    let pair = Pair::boot(Image::Debian13, "redis-server", PERSISTENT_REDIS);
+    pair.run("s1", PROTECT_REDIS);
+    pair.on_both("skcli cluster leave --alone --yes");
+    pair.run(
+        "s1",
+        "skcli cluster init new --server s1 --address 10.77.1.1",
+    );
+    let token = pair.run("s1", "skcli cluster token | grep -om 1 'sk1-[^ ]*'");
+    let token = token.trim();
+    pair.run(
+        "s2",
+        &format!("skcli cluster join 10.77.1.1 {token} --server s2 --address 10.77.1.2"),
+    );
+    pair.run("s1", "package=$(echo /var/lib/sidekick/left/*/packages/*.safe); skcli module check $package | grep /var/lib/redis
+        skcli module install $package -m db; skcli module promote db --wait 60; skcli module second db --server s2 --wait 60
+        skcli module switchover db --wait 60");
+    pair.until("s2", "redis-cli get order | grep kept");
 }
