@@ -4,7 +4,7 @@ mod farm;
 mod idle;
 mod likely;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -46,10 +46,15 @@ pub(super) fn find(
         search.find_content(hints)?;
     } else if !request.has_no_data {
         search.add_declared();
-        search.add_written()?;
+        let mut refusals = search.add_written();
         search.add_likely(hints);
         search.add_observed();
         search.add_owned_files();
+        // The home of its account is replicated, whether or not it has a file open there now.
+        refusals.retain(|file, _| !tree::is_below(file, search.found.replicated.keys()));
+        if let Some((_, refusal)) = refusals.pop_first() {
+            return Err(refusal);
+        }
         homes = search.note_homes(root)?;
         search.measure_all()?;
         search.note_full_disks();
@@ -226,7 +231,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn add_written(&mut self) -> Result<()> {
+    /// Returns a refusal for each file whose directory is not the application's own.
+    fn add_written(&mut self) -> BTreeMap<PathBuf, Error> {
+        let mut refusals = BTreeMap::new();
         for process in &self.subject.processes {
             for (file, is_output) in process.written() {
                 let directory = tree::parent(&file);
@@ -246,13 +253,11 @@ impl<'a> Search<'a> {
                         process.name,
                         file.display()
                     );
-                    return Err(Error::new(
-                        why,
-                        format!(
-                            "move that file into a new directory, or repeat the command with {}",
-                            local_option(&file)
-                        ),
-                    ));
+                    let next = format!(
+                        "move that file into a new directory, or repeat the command with {}",
+                        local_option(&file)
+                    );
+                    refusals.insert(file, Error::new(why, next));
                 } else {
                     self.insert(
                         top_of(directory),
@@ -261,7 +266,7 @@ impl<'a> Search<'a> {
                 }
             }
         }
-        Ok(())
+        refusals
     }
 
     /// Adds what the status would report as `data_outside`.

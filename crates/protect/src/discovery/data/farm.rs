@@ -22,7 +22,9 @@ impl Search<'_> {
         }
         let named = take(&mut self.found.replicated);
         self.add_declared();
-        self.add_written()?;
+        if let Some((_, refusal)) = self.add_written().pop_first() {
+            return Err(refusal);
+        }
         self.add_observed();
         let mut written = replace(&mut self.found.replicated, named);
         for path in &hints.mentioned {

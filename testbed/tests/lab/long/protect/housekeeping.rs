@@ -266,3 +266,15 @@ fn a_new_cluster_takes_a_protected_application_from_its_kept_package() {
         skcli module switchover db --wait 60");
     pair.until("s2", "redis-cli get order | grep kept");
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_an_open_file_is_refused_only_in_a_directory_that_others_use() {
+    let setup = r"useradd -m notes; printf '[Service]\nUser=notes\nExecStart=sh -c \42exec 3>>~/notes.db 4>>/srv/queue.db; echo 1 >&3; echo 1 >&4; sleep inf\42\n' >/etc/systemd/system/notes.service
+        install -o notes /dev/null /srv/queue.db; systemctl start notes";
+    let pair = Pair::boot(Image::Debian13, "nginx-light", setup);
+    let protect = "skcli protect notes --address 10.77.1.100 --dry-run";
+    pair.fails("s1", protect, "writes /srv/queue.db, and only a directory");
+    let plan = pair.run("s1", &format!("{protect} --local /srv/queue.db"));
+    assert!(plan.contains("replicated: /home/notes"), "{plan}");
+}
