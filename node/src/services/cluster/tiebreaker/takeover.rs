@@ -150,7 +150,7 @@ fn missing_writes(other: &str, is_behind: bool) -> String {
         false => format!("writes that {other} has acknowledged alone, if any, are not here"),
     };
     format!(
-        "{missing}; when it returns, its copy is saved (skcli module diverged), or wins if no file was written here, which most applications do at their start"
+        "{missing}; when {other} returns, the data here replaces its copy, which is saved first (skcli module diverged); its copy wins only if the application has written nothing here"
     )
 }
 
