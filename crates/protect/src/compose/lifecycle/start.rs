@@ -283,6 +283,10 @@ impl<'a> Start<'a> {
         if self.guard.is_some_and(|it| !it.has(Flag::Primary)) {
             return Err(Error::new("this server is no longer the primary", ""));
         }
+        // Podman neither starts nor restarts a paused container. If this fails, so does the next command.
+        if container.status() == "paused" {
+            let _ = self.client.run(&["unpause", container.id()]);
+        }
         // One that already runs may have the mounts of a standby.
         let verb = if container.is_active() && self.guard.is_some() {
             "restart"

@@ -265,6 +265,19 @@ fn containers_are_supervised(engine: Engine) {
     orders.add("s1", "10.77.1.100");
     pair.wait_healthy();
 
+    pair.run(
+        "s1",
+        "skcli module maintenance on shop --reason test; engine stop $(id-of worker); engine pause $(id-of web)
+        skcli module maintenance off shop",
+    );
+    orders.add("s1", "10.77.1.100");
+    pair.wait_healthy();
+    pair.run("s1", "engine pause $(id-of web)");
+    pair.wait_reported("s1", "1 is paused");
+    pair.run("s1", "skcli module restart shop");
+    orders.add("s1", "10.77.1.100");
+    pair.wait_healthy();
+
     pair.run("s1", "skcli module drill shop");
     pair.run("s2", "env -u INVOCATION_ID engine start $(id-of worker)");
     pair.until("s2", &format!("test -z \"$({RUNNING})\""));
