@@ -64,6 +64,9 @@ pub(crate) enum Failure {
     },
     #[error("the daemon did not respond within {} s", after.as_secs())]
     Silent { after: Duration },
+    /// The daemon has accepted `leave`, but has not come back without its cluster.
+    #[error("this server has not finished leaving its cluster after {} s", after.as_secs())]
+    NotLeft { after: Duration },
     /// The connection ended during the call.
     #[error("the connection to the daemon was lost before it responded")]
     Broken,
@@ -144,7 +147,7 @@ impl Failure {
             Failure::Package { .. } => USAGE,
             Failure::Io { .. } => FAILED,
             Failure::Unreachable { .. } | Failure::NoConsole { .. } => UNREACHABLE,
-            Failure::Silent { .. } | Failure::Broken => NO_ANSWER,
+            Failure::Silent { .. } | Failure::NotLeft { .. } | Failure::Broken => NO_ANSWER,
             Failure::Refused { code, .. } => exit_code_of(*code),
         }
     }
@@ -163,6 +166,9 @@ impl Failure {
             },
             Failure::Silent { .. } | Failure::Broken => {
                 "the daemon may still complete the command".to_owned()
+            }
+            Failure::NotLeft { .. } => {
+                "its daemon is still stopping the applications, or has not restarted".to_owned()
             }
             Failure::Untranslated { why, .. } | Failure::NoConsole { why, .. } => why.clone(),
             Failure::Refused { explained, .. } => explained.why.clone(),
@@ -183,6 +189,7 @@ impl Failure {
             },
             Failure::NoConsole { next, .. } => (*next).to_owned(),
             Failure::Silent { .. } | Failure::Broken => "skcli cluster events".to_owned(),
+            Failure::NotLeft { .. } => "journalctl -u sidekick".to_owned(),
             Failure::Refused { explained, .. } => explained.next_command.clone(),
             Failure::Configuration { file, check, .. } => {
                 // Within a package the configuration is no file that could be checked alone.

@@ -95,6 +95,7 @@ pub(crate) fn failure_json(failure: &Failure) -> Value {
         | Failure::Unreachable { .. }
         | Failure::NoConsole { .. }
         | Failure::Silent { .. }
+        | Failure::NotLeft { .. }
         | Failure::Broken
         | Failure::Refused { .. } => Vec::new(),
     };

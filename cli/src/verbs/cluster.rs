@@ -27,8 +27,10 @@ const CHANGE_WAIT_S: u64 = 60;
 /// The daemon gives its applications 350 s to stop.
 const LEAVE_MAX: Duration = Duration::from_secs(400);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The reason with which a daemon of any release refuses `state` before it has joined.
-const NO_CLUSTER: &str = "this server belongs to no cluster";
+/// The kind of refusal of `state` before a server has joined.
+const NO_CLUSTER: &str = "no_cluster";
+/// Daemons up to release 0.3 give that refusal no kind.
+const NO_CLUSTER_UP_TO_0_3: &str = "this server belongs to no cluster";
 
 pub(crate) async fn run(
     verb: &ClusterVerb,
@@ -144,7 +146,11 @@ pub(super) async fn membership(
     daemon: &DaemonClient,
 ) -> Result<Option<ClusterStateReply>, Failure> {
     match answer(0, daemon.cluster().await?.state(ClusterStateRequest {})).await {
-        Err(Failure::Refused { explained, .. }) if explained.why == NO_CLUSTER => Ok(None),
+        Err(Failure::Refused { explained, .. })
+            if explained.kind == NO_CLUSTER || explained.why == NO_CLUSTER_UP_TO_0_3 =>
+        {
+            Ok(None)
+        }
         state => state.map(Some),
     }
 }
@@ -154,7 +160,7 @@ pub(super) async fn until_left(daemon: &DaemonClient) -> Result<(), Failure> {
     let began = Instant::now();
     while !matches!(membership(daemon).await, Ok(None)) {
         if began.elapsed() >= LEAVE_MAX {
-            return Err(Failure::Silent { after: LEAVE_MAX });
+            return Err(Failure::NotLeft { after: LEAVE_MAX });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

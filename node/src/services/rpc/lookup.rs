@@ -34,6 +34,7 @@ pub(crate) fn require_member(daemon: &Daemon, what: &str) -> Result<Arc<Member>,
     }
     daemon.member().ok_or_else(|| {
         Refusal::not_now(what, "this server belongs to no cluster")
+            .kind("no_cluster")
             .next("skcli cluster init ...    or    skcli cluster join ADDRESS TOKEN ...")
     })
 }
