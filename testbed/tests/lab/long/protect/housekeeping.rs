@@ -247,6 +247,22 @@ fn regression_the_last_server_leaves_and_runs_its_application_without_sidekick()
 
 #[test]
 #[ignore = "needs a lab"]
+fn the_last_server_releases_its_application_and_then_leaves() {
+    let pair = Pair::boot(Image::Debian13, "redis-server", PERSISTENT_REDIS);
+    pair.run("s1", PROTECT_REDIS);
+    pair.cut("s1");
+    pair.until("s2", "redis-cli get order | grep kept");
+    pair.run(
+        "s2",
+        "skcli unprotect db --yes; skcli cluster leave --alone --yes; redis-cli get order | grep kept",
+    );
+    pair.guest("s2").suffer(Fault::Reboot).unwrap();
+    pair.guest("s2").wait_booted().unwrap();
+    pair.until("s2", "redis-cli get order | grep kept");
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn a_new_cluster_takes_a_protected_application_from_its_kept_package() {
     let pair = Pair::boot(Image::Debian13, "redis-server", PERSISTENT_REDIS);
     pair.run("s1", PROTECT_REDIS);
