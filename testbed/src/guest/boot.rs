@@ -142,12 +142,13 @@ pub(super) fn disk_not_mounted(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow:
 }
 
 /// Goal: a unit that was left enabled does not damage the copy of a secondary. Method: it starts before the daemon, removes the cover and writes.
+/// The unit's own test of the configuration is dropped, because it would come first and fail at the cover.
 pub(super) fn started_at_boot(mirror: &Mirror<'_>, roles: Roles<'_>) -> anyhow::Result<()> {
     const EARLY: &str = "/etc/systemd/system/nginx.service.d";
     let Roles { secondary, .. } = roles;
     secondary.run(&format!(
         r#"rm {EARLY}/zz-sidekick.conf
-        printf '[Unit]\nBefore=sidekick.service\n[Service]\nExecStartPre=sknode --uncover\nExecStartPost=sh -c "echo garbage >/srv/unit/index.html && touch /run/damaged"\n' >{EARLY}/early.conf
+        printf '[Unit]\nBefore=sidekick.service\n[Service]\nExecStartPre=\nExecStartPre=sknode --uncover\nExecStartPost=sh -c "echo garbage >/srv/unit/index.html && touch /run/damaged"\n' >{EARLY}/early.conf
         systemctl --no-reload enable nginx"#
     ))?;
     secondary.suffer(Fault::Shutdown)?;
