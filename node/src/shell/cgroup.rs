@@ -253,6 +253,11 @@ impl Cgroup {
         }
     }
 
+    /// Whether somebody has frozen this very cgroup, even if its processes have not stopped yet.
+    pub(crate) fn is_freeze_requested(&self) -> bool {
+        fs::read_to_string(self.path.join("cgroup.freeze")).is_ok_and(|it| it.trim() == "1")
+    }
+
     /// Removes this cgroup and those below it, all of which must be empty. Succeeds when it does not exist.
     ///
     /// # Errors

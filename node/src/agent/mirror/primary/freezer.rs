@@ -27,6 +27,8 @@ pub(crate) struct Freezer {
     cgroup: Cgroup,
     workloads: Workloads,
     is_frozen: bool,
+    /// The parts that an operator had paused before the last freeze. Their manager could not resume them after a thaw.
+    paused: Vec<Cgroup>,
 }
 
 impl Freezer {
@@ -41,6 +43,7 @@ impl Freezer {
             module,
             cgroup,
             is_frozen: false,
+            paused: Vec::new(),
         })
     }
 
@@ -53,7 +56,15 @@ impl Freezer {
         // Some runs may be frozen although another one failed.
         self.is_frozen = true;
         let (cgroup, workloads) = (self.cgroup.clone(), self.workloads.clone());
-        let (runs, failure) = blocking(move || set_frozen(&cgroup, &workloads, is_frozen)).await;
+        let mut paused = self.paused.clone();
+        let ((runs, failure), paused) = blocking(move || {
+            (
+                set_frozen(&cgroup, &workloads, is_frozen, &mut paused),
+                paused,
+            )
+        })
+        .await;
+        self.paused = paused;
         if let Some(error) = failure {
             let error = format!("{:#}", anyhow::Error::new(error));
             tracing::warn!(module = %self.module, error, "could not freeze or resume the application");
@@ -86,19 +97,29 @@ impl Freezer {
 }
 
 /// Freezes or thaws every run that may hold the application. Returns how many there are, and the first failure.
+/// A freeze fills `paused`, and a thaw leaves those alone.
 fn set_frozen(
     cgroup: &Cgroup,
     workloads: &Workloads,
     is_frozen: bool,
+    paused: &mut Vec<Cgroup>,
 ) -> (usize, Option<CgroupError>) {
     let (mut runs, mut failure) = (0, None);
     // A part that starts meanwhile is either delayed or discovered.
     workloads.fence(Fence::Delay(is_frozen));
     let of_scripts = START_SCRIPTS.map(|script| cgroup.children_of(script));
-    for listed in of_scripts.into_iter().chain([workloads.discover()]) {
+    let parts = workloads.discover();
+    if is_frozen {
+        let found = parts.iter().flatten();
+        *paused = found
+            .filter(|it| it.is_freeze_requested())
+            .cloned()
+            .collect();
+    }
+    for listed in of_scripts.into_iter().chain([parts]) {
         match listed {
             Ok(found) => {
-                for run in found {
+                for run in found.iter().filter(|it| !paused.contains(it)) {
                     runs += 1;
                     failure = failure.or(run.set_frozen(is_frozen).err());
                 }
@@ -107,4 +128,47 @@ fn set_frozen(
         }
     }
     (runs, failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn regression_a_paused_container_stays_paused_when_the_lease_returns() {
+        needs::root();
+        let root = tempfile::tempdir().unwrap();
+        let top = needs::made(Cgroup::of_root(root.path()), "cgroups");
+        let ids = [(); 2].map(|()| format!("{:064x}", rand::random::<u128>()));
+        let [running, paused] = ids.each_ref().map(|it| top.child(it).unwrap());
+        let flags = root.path().join("run/sidekick/containers/shop");
+        fs::create_dir_all(&flags).unwrap();
+        let members = serde_json::to_vec(&(module::Engine::Docker, &ids)).unwrap();
+        fs::write(flags.join("members"), members).unwrap();
+        paused.set_frozen(true).unwrap();
+
+        let mut freezer = Freezer::new(root.path(), "shop".parse().unwrap()).unwrap();
+        let mut states = Vec::new();
+        for (may_serve, is_unpaused) in
+            [(false, false), (true, true), (false, false), (true, false)]
+        {
+            freezer.follow(may_serve).await;
+            states.push(
+                [&running, &paused].map(|it| {
+                    fs::read_to_string(it.path().join("cgroup.freeze")).unwrap() == "1\n"
+                }),
+            );
+            if is_unpaused {
+                paused.set_frozen(false).unwrap();
+            }
+        }
+        top.remove().unwrap();
+        assert_eq!(
+            states,
+            [[true, true], [false, true], [true, true], [false, false]]
+        );
+    }
 }
