@@ -131,15 +131,32 @@ impl GuestGuard {
         Path::new(HOOK_DIRECTORY).join(format!("{HOOK_PREFIX}{}", self.module))
     }
 
-    /// The modules that have a hook on this server.
-    pub fn blocking_modules() -> Vec<String> {
+    /// The modules of the daemon in `root` that have a hook on this server.
+    pub fn blocking_modules(root: &Path) -> Vec<String> {
         let module = |hook: &Path| Some(tree::name(hook).strip_prefix(HOOK_PREFIX)?.to_owned());
-        hooks().iter().filter_map(|it| module(&it.0)).collect()
+        let all = hooks().into_iter().filter_map(|it| module(&it.0));
+        all.filter(|it| GuestGuard::new(root, it).blocked().is_some())
+            .collect()
     }
 
-    /// The guest that the hook blocks.
+    /// The guest that the hook blocks. All daemons of a server share the directory of the hooks, so it may be another's.
     pub fn blocked(&self) -> Option<String> {
-        guest_of_hook(&self.hook())
+        let (hook, flags) = (self.hook(), self.flags_line());
+        let is_ours = fs::read_to_string(&hook)
+            .ok()?
+            .lines()
+            .any(|it| it == flags);
+        guest_of_hook(&hook).filter(|_| is_ours)
+    }
+
+    /// Lets the guest run without the module. The flag goes first, because the next daemon would kill the guest that it names.
+    pub fn remove(&self) -> io::Result<()> {
+        self.set(Flag::Name, None)?;
+        StateFile::new(self.hook()).remove()
+    }
+
+    fn flags_line(&self) -> String {
+        format!("flags={}", shell_words(&[self.directory.to_string_lossy()]))
     }
 
     /// Installs the hook for the guest `name`, unless it is intact.
@@ -171,18 +188,14 @@ impl GuestGuard {
 
     /// `started` catches a start that fencing has overtaken.
     fn hook_text(&self, name: &str) -> String {
-        let (module, quoted, flags) = (
-            &self.module,
-            shell_words(&[name]),
-            shell_words(&[self.directory.to_string_lossy()]),
-        );
+        let (module, quoted, flags) = (&self.module, shell_words(&[name]), self.flags_line());
         format!(
             r#"#!/bin/sh
 # Sidekick lets this guest start only on the primary of module {module}. To undo that: skcli unprotect {module}
 {NAME_PREFIX}{name}
 cat >/dev/null
 [ "$1" = {quoted} ] || exit 0
-flags={flags}
+{flags}
 case "$2" in
 migrate) mv "$flags/expected" "$flags/admitted" 2>/dev/null && exit 0 ;;
 prepare) rm "$flags/admitted" 2>/dev/null && exit 0 ;;

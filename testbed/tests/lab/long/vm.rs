@@ -276,7 +276,35 @@ fn regression_the_last_server_leaves_and_runs_its_guest_without_sidekick() {
     drop(protected(&pair, "raw"));
     assert!(!pair.run("s1", "skcli protect").contains("virtlogd"));
     pair.cut("s2");
-    pair.leave_and_unblock("s1", "erp");
-    pair.run("s1", "virsh start erp");
+    let advice = pair.run(
+        "s1",
+        "skcli cluster leave --alone --yes | grep -o 'skcli unprotect erp --force'",
+    );
+    // A daemon that crashed, or whose stop was overdue, leaves this flag.
+    pair.run("s1", "printf erp >/run/sidekick/guests/erp/name");
+    pair.run("s1", &format!("{} --yes; virsh start erp", advice.trim()));
     pair.until("s1", "exec 3<>/dev/tcp/10.77.1.50/23");
+    pair.run(
+        "s1",
+        "qemu=$(cat /run/libvirt/qemu/erp.pid); systemctl restart sidekick; grep -q guest=erp /proc/$qemu/cmdline",
+    );
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_another_daemon_of_the_server_cannot_release_the_guest() {
+    let pair = hosts(Image::Vm);
+    drop(protected(&pair, "raw"));
+    pair.run("s1", "mkdir /srv/b; systemd-run sknode --root /srv/b");
+    pair.until(
+        "s1",
+        "skcli --root /srv/b cluster init other --server w --address 127.0.0.1:9999",
+    );
+    pair.fails(
+        "s1",
+        "skcli --root /srv/b unprotect erp --force --yes",
+        "there is no module erp",
+    );
+    let left = pair.run("s1", "skcli --root /srv/b cluster leave --alone --yes");
+    assert!(!left.contains("erp"), "{left}");
 }

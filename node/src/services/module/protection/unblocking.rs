@@ -27,7 +27,7 @@ pub(in crate::services) async fn risks_of_leaving(
         let projects = module::Engine::ALL.map(|it| protect::compose::guard::blocked(&root, it));
         let mut modules = BTreeSet::from_iter(blocked(&root).into_keys());
         modules.extend(projects.into_iter().flatten().map(|it| it.1));
-        modules.extend(GuestGuard::blocking_modules());
+        modules.extend(GuestGuard::blocking_modules(&root));
         Ok(modules)
     });
     let risk = |module| {
@@ -58,8 +58,8 @@ async fn unblock_guest(
 ) -> Result<Option<ChangeReply>, Refusal> {
     let module = &request.module;
     let guard = GuestGuard::new(root, module);
-    let hook = store::StateFile::new(guard.hook());
-    let Some(guest) = STATE.run(WHAT, move || Ok(guard.blocked())).await? else {
+    let checked = guard.clone();
+    let Some(guest) = STATE.run(WHAT, move || Ok(checked.blocked())).await? else {
         return Ok(None);
     };
     if !request.force {
@@ -91,7 +91,7 @@ async fn unblock_guest(
         )));
     }
     tracing::info!(module, author = request.author, guest, "unblocking a guest");
-    STATE.run(WHAT, move || hook.remove()).await?;
+    STATE.run(WHAT, move || guard.remove()).await?;
     Ok(Some(ChangeReply::new([step], 0)))
 }
 
