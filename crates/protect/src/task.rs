@@ -12,7 +12,9 @@ use crate::accounts::Renumber;
 use crate::application::Application;
 use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
-use crate::compose::lifecycle::{AdoptStack, GuardStack, ReleaseStack, StartStack, StopStack};
+use crate::compose::lifecycle::{
+    AdoptStack, GuardStack, ReleaseStack, ResumeStack, StartStack, StopStack,
+};
 use crate::compose::observation::{
     AuditStack, FindNeeds, ListProjects, ObserveStack, Project, StackState,
 };
@@ -129,6 +131,7 @@ tasks! {
     AdoptStack -> (),
     GuardStack -> (),
     StartStack -> Vec<String>,
+    ResumeStack -> (),
     StopStack -> Vec<String>,
     ObserveStack -> StackState,
     AuditStack -> Option<Error>,

@@ -9,11 +9,13 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use self::start::Start;
+use self::start::{Occasion, Start};
 use super::container::start_order;
 use super::guard::Flag;
+use super::observation::ObserveStack;
 use super::record::Record;
 use super::standby::{held_images, release_images};
+use super::verdict::Verdict;
 use super::{Stack, observation};
 use crate::error::{Context as _, Result};
 
@@ -53,11 +55,28 @@ impl StartStack {
     pub(crate) fn run(self, root: &Path) -> Result<Vec<String>> {
         let guard = self.0.guard(root);
         let _lock = guard.lock()?;
-        let log = Start::run(&self.0, root, Some(&guard))?;
+        let log = Start::run(&self.0, root, Occasion::Start)?;
         guard
             .set(Flag::Started, true)
             .at("mark the start of", &self.0.module)?;
         Ok(log)
+    }
+}
+
+/// After a maintenance, starts the containers that an operator has stopped, paused or removed.
+///
+/// Fencing does not cancel this task, so it must not set [`Flag::Started`]: a container that it starts too late is then stopped as a stray.
+#[derive(Serialize, Deserialize)]
+pub struct ResumeStack(pub Stack);
+
+impl ResumeStack {
+    pub(crate) fn run(self, root: &Path) -> Result<()> {
+        // This also records the last changes, which a start would otherwise undo.
+        if let Verdict::Halted(_) = ObserveStack(self.0.clone()).run(root)?.verdict {
+            let _lock = self.0.guard(root).lock()?;
+            Start::run(&self.0, root, Occasion::Resume)?;
+        }
+        Ok(())
     }
 }
 
@@ -87,6 +106,13 @@ impl StopStack {
             .at("mark the stop of", &stack.module)
             .and(recorded.map(drop));
         let active = Vec::from_iter(containers.iter().filter(|it| it.is_active()));
+        // Podman refuses to stop a paused container, which would then be killed. If this fails, so does the stop.
+        for paused in active
+            .iter()
+            .filter(|it| was_started && it.status() == "paused")
+        {
+            let _ = client.run(&["unpause", paused.id()]);
+        }
         let order = start_order(BTreeMap::from_iter(
             active
                 .iter()
@@ -120,7 +146,7 @@ impl ReleaseStack {
         if !file.exists().at("read", file.path())? {
             return Ok(None);
         }
-        if let Err(error) = Start::run(stack, root, None) {
+        if let Err(error) = Start::run(stack, root, Occasion::Release) {
             return Ok(Some(error.why));
         }
         release_images(stack.client(), &held_images(stack)?);

@@ -7,9 +7,7 @@ use module::Configuration;
 use protect::compose::Stack;
 use protect::compose::engine::Client;
 use protect::compose::guard::{ContainerGuard, Flag};
-use protect::compose::lifecycle::{GuardStack, StartStack, StopStack};
-use protect::compose::observation::ObserveStack;
-use protect::compose::verdict::Verdict;
+use protect::compose::lifecycle::{GuardStack, ResumeStack, StartStack, StopStack};
 
 use super::{Fence, Guarding, Workload};
 use crate::shell::blocking::blocking;
@@ -111,15 +109,10 @@ impl Workload for Containers {
     }
 
     async fn resume(&self) -> Result<(), String> {
-        let Some(stack) = &self.stack else {
-            return Ok(());
-        };
-        // This also records the last changes, which a start would otherwise undo.
-        let state = task::run_attached(&self.root, ObserveStack(stack.clone())).await?;
-        if matches!(state.verdict, Verdict::Halted(_)) {
-            self.start().await?;
+        match &self.stack {
+            Some(stack) => task::run_attached(&self.root, ResumeStack(stack.clone())).await,
+            None => Ok(()),
         }
-        Ok(())
     }
 
     async fn stop(&self) {

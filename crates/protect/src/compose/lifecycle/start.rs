@@ -8,7 +8,7 @@ use module::Engine;
 
 use crate::compose::container::{Container, Dependency, start_order};
 use crate::compose::engine::{Client, reference};
-use crate::compose::guard::{ContainerGuard, Flag};
+use crate::compose::guard::Flag;
 use crate::compose::record::{Entry, Image, Record, by_name, writer};
 use crate::compose::{Stack, layer, observation};
 use crate::{Error, Result};
@@ -17,22 +17,27 @@ use crate::{Error, Result};
 const DEPENDENCY_WAIT_MAX: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Occasion {
+    /// This server has become the primary. A container that already runs may have the mounts of a standby.
+    Start,
+    /// A maintenance has ended. A container that runs has clients, or work to finish.
+    Resume,
+    /// The containers leave the module.
+    Release,
+}
+
 pub(super) struct Start<'a> {
     stack: &'a Stack,
     client: Client,
     root: &'a Path,
-    /// `None` if the containers leave the module.
-    guard: Option<&'a ContainerGuard>,
+    occasion: Occasion,
     record: Record,
     log: Vec<String>,
 }
 
 impl<'a> Start<'a> {
-    pub(super) fn run(
-        stack: &'a Stack,
-        root: &'a Path,
-        guard: Option<&'a ContainerGuard>,
-    ) -> Result<Vec<String>> {
+    pub(super) fn run(stack: &'a Stack, root: &'a Path, occasion: Occasion) -> Result<Vec<String>> {
         let client = stack.client();
         client.start(root)?;
         let recorded = Record::load(stack)?;
@@ -41,7 +46,7 @@ impl<'a> Start<'a> {
             stack,
             client,
             root,
-            guard,
+            occasion,
             record: recorded.unwrap_or_default(),
             log: Vec::new(),
         };
@@ -65,9 +70,9 @@ impl<'a> Start<'a> {
     }
 
     fn list(&self) -> Result<Vec<Container>> {
-        match self.guard {
-            Some(_) => self.stack.track(self.root),
-            None => Ok(observation::partition(self.stack)?.0),
+        match self.occasion {
+            Occasion::Start | Occasion::Resume => self.stack.track(self.root),
+            Occasion::Release => Ok(observation::partition(self.stack)?.0),
         }
     }
 
@@ -144,13 +149,18 @@ impl<'a> Start<'a> {
                 .map(|it| (it.name().to_owned(), it.dependencies(containers)))
                 .collect(),
         );
+        let (is_podman, is_resumed) = (
+            self.client.0 == Engine::Podman,
+            self.occasion == Occasion::Resume,
+        );
+        // Podman refuses to remove a container to which one of `compose run` refers.
+        let is_removable =
+            |it: &Container| !it.is_one_off() || is_podman && !(is_resumed && it.is_active());
         for name in order.concat().iter().rev() {
-            // Podman refuses to remove a container to which one of `compose run` refers.
-            for container in containers.iter().filter(|it| {
-                it.name() == name
-                    && is_outdated(it)
-                    && (!it.is_one_off() || self.client.0 == Engine::Podman)
-            }) {
+            for container in containers
+                .iter()
+                .filter(|it| it.name() == name && is_outdated(it) && is_removable(it))
+            {
                 self.client.run(&["rm", "--force", container.id()])?;
                 self.record
                     .containers
@@ -216,6 +226,7 @@ impl<'a> Start<'a> {
     fn start_all(&mut self) -> Result<()> {
         let containers = self.list()?;
         let present = by_name(&containers);
+        let spared = self.spared(&present);
         for group in self.record.start_order() {
             let results = std::thread::scope(|scope| {
                 let group = group.iter().filter_map(|it| {
@@ -223,9 +234,10 @@ impl<'a> Start<'a> {
                 });
                 let (this, present) = (&*self, &present);
                 let threads = Vec::from_iter(group.map(|(container, entry)| {
+                    let is_spared = spared.contains(container.name());
                     (
                         container.name(),
-                        scope.spawn(move || this.start(container, entry, present)),
+                        scope.spawn(move || this.start(container, entry, present, is_spared)),
                     )
                 }));
                 Vec::from_iter(threads.into_iter().map(|it| {
@@ -243,11 +255,34 @@ impl<'a> Start<'a> {
         Ok(())
     }
 
+    /// The containers that need no start or restart. One that is bound to another may be in the namespaces of that one's last run.
+    fn spared(&self, present: &BTreeMap<&str, &Container>) -> BTreeSet<String> {
+        let mut spared = BTreeSet::new();
+        if self.occasion != Occasion::Resume {
+            return spared;
+        }
+        let mut started = BTreeSet::new();
+        for name in self.record.start_order().concat() {
+            let entry = &self.record.containers[&name];
+            let is_up = present
+                .get(name.as_str())
+                .is_some_and(|it| matches!(it.status(), "running" | "paused"));
+            let mut needed = entry.dependencies.iter();
+            if is_up && !needed.any(|it| *it.1 == Dependency::Bound && started.contains(it.0)) {
+                spared.insert(name);
+            } else if entry.history.is_wanted {
+                started.insert(name);
+            }
+        }
+        spared
+    }
+
     fn start(
         &self,
         container: &Container,
         entry: &Entry,
         present: &BTreeMap<&str, &Container>,
+        is_spared: bool,
     ) -> Result<()> {
         if container.restart_policy() != entry.restart_policy {
             self.client
@@ -255,6 +290,14 @@ impl<'a> Start<'a> {
         }
         if !entry.history.is_wanted {
             return Ok(());
+        }
+        // Podman neither starts nor restarts a paused container.
+        let unpaused = match container.status() {
+            "paused" => self.run_permitted("unpause", container),
+            _ => Ok(()),
+        };
+        if is_spared {
+            return unpaused;
         }
         let began = Instant::now();
         for (needed, dependency) in entry
@@ -277,22 +320,25 @@ impl<'a> Start<'a> {
                 ));
             }
         }
-        while self.guard.is_some_and(|it| it.has(Flag::Frozen)) {
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        if self.guard.is_some_and(|it| !it.has(Flag::Primary)) {
-            return Err(Error::new("this server is no longer the primary", ""));
-        }
-        // Podman neither starts nor restarts a paused container. If this fails, so does the next command.
-        if container.status() == "paused" {
-            let _ = self.client.run(&["unpause", container.id()]);
-        }
-        // One that already runs may have the mounts of a standby.
-        let verb = if container.is_active() && self.guard.is_some() {
+        let verb = if container.is_active() && self.occasion != Occasion::Release {
             "restart"
         } else {
             "start"
         };
+        self.run_permitted(verb, container)
+    }
+
+    /// Waits while the application is frozen, and fails once it is fenced.
+    fn run_permitted(&self, verb: &str, container: &Container) -> Result<()> {
+        if self.occasion != Occasion::Release {
+            let guard = self.stack.guard(self.root);
+            while guard.has(Flag::Frozen) {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            if !guard.has(Flag::Primary) {
+                return Err(Error::new("this server is no longer the primary", ""));
+            }
+        }
         self.client.run(&[verb, container.id()]).map(drop)
     }
 

@@ -265,18 +265,16 @@ fn containers_are_supervised(engine: Engine) {
     orders.add("s1", "10.77.1.100");
     pair.wait_healthy();
 
-    pair.run(
-        "s1",
-        "skcli module maintenance on shop --reason test; engine stop $(id-of worker); engine pause $(id-of web)
-        skcli module maintenance off shop",
-    );
-    orders.add("s1", "10.77.1.100");
-    pair.wait_healthy();
-    pair.run("s1", "engine pause $(id-of web)");
+    pair.run("s1", "engine pause $(id-of db)");
     pair.wait_reported("s1", "1 is paused");
     pair.run("s1", "skcli module restart shop");
     orders.add("s1", "10.77.1.100");
     pair.wait_healthy();
+    let log = pair.run("s1", "engine logs $(id-of db) 2>&1");
+    assert!(
+        log.contains("was shut down") && !log.contains("not properly shut down"),
+        "{log}"
+    );
 
     pair.run("s1", "skcli module drill shop");
     pair.run("s2", "env -u INVOCATION_ID engine start $(id-of worker)");
@@ -308,6 +306,40 @@ fn containers_of_docker_are_restarted_and_fenced() {
 #[ignore = "needs a lab"]
 fn containers_of_podman_are_restarted_and_fenced() {
     containers_are_supervised(PODMAN);
+}
+
+fn a_maintenance_ends(engine: Engine) {
+    let pair = boot(engine);
+    let mut orders = Orders(&pair, Vec::new());
+    pair.run("s1", &format!("echo \"services: {{sidecar: {{image: 'localhost/postgres:17', init: true, command: [sleep, '99999'], network_mode: 'service:worker'}}}}\" >/srv/shop/docker-compose.override.yml
+        {UP}; {PROTECT}"));
+    pair.wait_healthy();
+    let start_times = "engine inspect -f '{{.State.StartedAt}}' $(id-of db) $(id-of web) $(engine ps -q --filter 'name=shop.worker.(run|tmp)')";
+    pair.run("s1", "skcli module maintenance on shop --reason test; cd /srv/shop; compose run -d --no-deps worker
+        engine stop $(id-of worker); engine pause $(id-of web)");
+    let before = pair.run("s1", start_times);
+    assert_eq!(before.lines().count(), 3, "{before}");
+    pair.run("s1", "skcli module maintenance off shop");
+    orders.add("s1", "10.77.1.100");
+    pair.wait_healthy();
+    assert_eq!(pair.run("s1", start_times), before);
+    let network = |name| {
+        let script = format!("engine exec $(id-of {name}) readlink /proc/self/ns/net");
+        pair.run("s1", &script)
+    };
+    assert_eq!(network("sidecar"), network("worker"));
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_end_of_a_maintenance_leaves_running_containers_of_docker_alone() {
+    a_maintenance_ends(DOCKER);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_end_of_a_maintenance_leaves_running_containers_of_podman_alone() {
+    a_maintenance_ends(PODMAN);
 }
 
 /// The standby lacks a mounted directory and its parents (<https://github.com/x1wins/CW-OVP/issues/32>), and has an old volume of the same
