@@ -162,6 +162,12 @@ impl Container {
         text(&self.json["State"]["Health"]["Status"])
     }
 
+    /// Whether its latest health check has failed, and ended at `since_unix_s` or later. `None` if none is logged.
+    pub(super) fn has_failed_check(&self, since_unix_s: i64) -> Option<bool> {
+        let latest = items(&self.json["State"]["Health"]["Log"]).last()?;
+        Some(latest["ExitCode"] != 0 && unix_s(&latest["End"]) >= since_unix_s)
+    }
+
     /// The program and arguments of that check.
     pub(super) fn health_command(&self) -> Vec<&str> {
         match &Vec::from_iter(items(&self.json["Config"]["Healthcheck"]["Test"]).map(text))[..] {

@@ -93,9 +93,16 @@ pub(super) struct Judge<'a> {
 impl Judge<'_> {
     pub(super) fn all(&self, record: &Record, containers: &[Container]) -> Verdict {
         let present = by_name(containers);
+        let last_start_unix_s = containers
+            .iter()
+            .filter(|it| it.is_active() && !it.is_one_off() && it.restarts() == 0)
+            .map(Container::started_unix_s)
+            .max();
+        // Until then, a health check may fail only because another container was stopped.
+        let settled_unix_s = last_start_unix_s.unwrap_or(0) + FAILURE_GRACE.as_secs() as i64;
         let wanted = record.containers.iter().filter(|it| it.1.history.is_wanted);
         let verdicts = wanted.map(|(name, entry)| match present.get(name.as_str()) {
-            Some(container) => self.one(container, &entry.history),
+            Some(container) => self.one(container, &entry.history, settled_unix_s),
             None if entry.instances.is_empty() => Verdict::Broken(Error::new(
                 format!(
                     "{name} could not be created from its image {}",
@@ -121,7 +128,7 @@ impl Judge<'_> {
         })
     }
 
-    fn one(&self, container: &Container, history: &History) -> Verdict {
+    fn one(&self, container: &Container, history: &History, settled_unix_s: i64) -> Verdict {
         let name = container.name();
         let finding = |what: &str, verb: &[&str]| {
             Error::new(
@@ -144,7 +151,12 @@ impl Judge<'_> {
             ),
             "running" => match container.health() {
                 "starting" => Verdict::Starting(name.to_owned()),
-                "unhealthy" => failure("fails its health check", history.was_healthy, true),
+                // This status lasts until the next check, and Docker also sets it at a pause.
+                "unhealthy" => failure(
+                    "fails its health check",
+                    history.was_healthy,
+                    container.has_failed_check(settled_unix_s).unwrap_or(true),
+                ),
                 health => Verdict::Running(usize::from(health == "healthy")),
             },
             "restarting" => failure("keeps restarting", history.has_worked, true),

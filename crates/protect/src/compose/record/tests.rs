@@ -100,6 +100,42 @@ fn only_the_failure_of_what_has_worked_restarts_the_module() {
 }
 
 #[test]
+fn regression_only_a_current_failure_of_a_health_check_restarts_the_module() {
+    let mut record = sample();
+    for (name, entry) in &mut record.containers {
+        entry.history.is_wanted = name != "shop-job-1";
+        entry.history.was_healthy = true;
+    }
+    let time = |it: &str| format!("2027-01-05T{it}.5+01:00");
+    // The exit code of web's check at 12:00:00, the start and restarts of db, and whether the module restarts.
+    for case @ (code, started, restarts, expected) in [
+        (1, "11:00:00", 0, true),
+        (-1, "11:00:00", 0, true),
+        (0, "11:00:00", 0, false),
+        (1, "12:00:05", 0, false),
+        (1, "11:59:50", 0, false),
+        (1, "11:59:45", 0, true),
+        (1, "12:00:05", 1, true),
+    ] {
+        let (mut db, mut web) = (container("db", "running"), container("web", "running"));
+        db.json["State"]["StartedAt"] = time(started).into();
+        db.json["RestartCount"] = json!(restarts);
+        web.json["State"]["Health"] = json!({ "Status": "unhealthy", "Log": [
+            { "ExitCode": 1, "End": time("11:59:30") }, { "ExitCode": code, "End": time("12:00:00") }] });
+        let judge = Judge {
+            client: Client(module::Engine::Docker),
+            module: "shop",
+            now_unix_s: db.started_unix_s() + 3600,
+        };
+        let verdict = judge.all(&record, &[db, web, container("worker", "running")]);
+        assert!(
+            matches!(verdict, Verdict::Failed(_, is_acute) if is_acute == expected),
+            "{case:?}: {verdict:?}"
+        );
+    }
+}
+
+#[test]
 fn a_removed_service_is_forgotten_but_a_removed_project_is_not() {
     let mut stopping = container("db", "running");
     stopping.is_stopped_on_request = true;

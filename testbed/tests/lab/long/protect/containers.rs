@@ -342,6 +342,37 @@ fn regression_the_end_of_a_maintenance_leaves_running_containers_of_podman_alone
     a_maintenance_ends(PODMAN);
 }
 
+#[test]
+#[ignore = "needs a lab"]
+fn regression_an_outdated_health_status_restarts_no_container() {
+    let pair = boot(DOCKER);
+    let wait_for = |name: &str, health: &str| {
+        let script = format!("engine inspect $(id-of {name}) | grep '\"{health}\"'");
+        pair.until("s1", &script);
+    };
+    pair.run("s1", &format!("cat >/srv/shop/docker-compose.override.yml <<END
+services:
+  db: {{healthcheck: {{interval: 30s}}}}
+  worker: {{depends_on: {{db: {{condition: service_healthy}}}}, healthcheck: {{test: [CMD, pg_isready, -h, db], interval: 30s, retries: 1, start_period: 10s}}}}
+END
+{UP}; {PROTECT}"));
+    pair.wait_healthy();
+    wait_for("worker", "healthy");
+    let start_times = "engine inspect -f '{{.State.StartedAt}}' $(id-of web) $(id-of worker)";
+    let before = pair.run("s1", start_times);
+    for (verb, affected) in [("stop", "worker"), ("pause", "db")] {
+        pair.run(
+            "s1",
+            &format!("skcli module maintenance on shop --reason test; engine {verb} $(id-of db)"),
+        );
+        wait_for(affected, "unhealthy");
+        pair.run("s1", "skcli module maintenance off shop");
+        wait_for(affected, "healthy");
+        assert_eq!(pair.run("s1", start_times), before, "{verb}");
+    }
+    pair.wait_healthy();
+}
+
 /// The standby lacks a mounted directory and its parents (<https://github.com/x1wins/CW-OVP/issues/32>), and has an old volume of the same
 /// name (<https://github.com/swarmpit/swarmpit/issues/559>). Both happen before `protect`, and again afterwards.
 #[test]
