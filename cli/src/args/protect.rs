@@ -78,7 +78,7 @@ pub(crate) struct Protect {
 pub(crate) struct Unprotect {
     #[command(flatten)]
     pub(crate) name: Named,
-    /// For an uninstalled module: unblock its units, containers or guest on this server, whose data may be stale
+    /// For an uninstalled module, or after `skcli cluster leave`: unblock its units, containers or guest on this server, whose data may be stale
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]
