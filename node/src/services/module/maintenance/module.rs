@@ -77,24 +77,7 @@ pub(super) async fn set(
         })
         .await?;
     until_obeyed(daemon, &member, &record, request).await?;
-    let servers = Vec::from_iter(
-        record
-            .active
-            .iter()
-            .copied()
-            .filter(|it| is_up(&state, *it) && record.wanted_on(*it) == Wanted::Started),
-    );
-    let states = wait_until(
-        daemon,
-        &member,
-        WaitGoal {
-            module: name,
-            servers: &servers,
-            until: Until::TakesPart,
-        },
-        wait_of(request),
-    )
-    .await?;
+    let states = until_running(daemon, &member, name, wait_of(request)).await?;
     reply([text].into_iter().chain(states).map(Line::info).collect())
 }
 
@@ -104,6 +87,42 @@ pub(super) fn ended(module: &ModuleName) -> Note {
         &[("module", module.as_str())],
         format!("the maintenance of {module} has ended"),
     )
+}
+
+/// Waits for the servers that run the module. If one of them is declared down, it waits for the successor instead.
+async fn until_running(
+    daemon: &Daemon,
+    member: &Arc<Member>,
+    module: &ModuleName,
+    deadline: Duration,
+) -> Result<Vec<String>, Refusal> {
+    loop {
+        let state = member.state();
+        let Some(record) = state.outline(module) else {
+            return Ok(Vec::new());
+        };
+        let servers = Vec::from_iter(
+            record
+                .active
+                .iter()
+                .copied()
+                .filter(|it| is_up(&state, *it) && record.wanted_on(*it) == Wanted::Started),
+        );
+        let goal = WaitGoal {
+            module,
+            servers: &servers,
+            until: Until::TakesPart,
+        };
+        let lost = async {
+            while servers.iter().all(|it| is_up(&member.state(), *it)) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            states = wait_until(daemon, member, goal, deadline) => return states,
+            () = lost => {}
+        }
+    }
 }
 
 /// The operator may stop the application as soon as the command returns.
