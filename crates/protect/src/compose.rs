@@ -11,6 +11,7 @@ pub mod lifecycle;
 pub mod observation;
 pub(crate) mod record;
 mod resources;
+pub(crate) mod sidecar;
 pub mod standby;
 pub(crate) mod storage;
 pub mod verdict;

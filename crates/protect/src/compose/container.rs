@@ -18,6 +18,8 @@ pub(crate) struct Container {
     pub(super) is_stopped_on_request: bool,
     /// Docker has started since it exited. A Docker that restarts stops all containers, and they exit successfully.
     pub(super) has_exited_with_engine: bool,
+    /// The network namespace of its main process.
+    pub(super) network: Option<PathBuf>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -84,6 +86,11 @@ impl Container {
                 .or_else(stored)
                 .unwrap_or(is_likely),
             has_exited_with_engine: false,
+            network: std::fs::read_link(format!(
+                "/proc/{}/ns/net",
+                state["Pid"].as_u64().unwrap_or(0)
+            ))
+            .ok(),
             json,
         }
     }
@@ -189,6 +196,13 @@ impl Container {
         unix_s(&self.json["State"]["StartedAt"])
     }
 
+    pub(super) fn has_started_after(&self, other: &Container) -> bool {
+        let time = |it: &Container| {
+            chrono::DateTime::parse_from_rfc3339(text(&it.json["State"]["StartedAt"])).ok()
+        };
+        time(self) > time(other)
+    }
+
     pub(super) fn finished_unix_s(&self) -> i64 {
         unix_s(&self.json["State"]["FinishedAt"])
     }
@@ -227,6 +241,8 @@ impl Container {
     /// The name and ID of each of its networks, without those that every engine has.
     pub(crate) fn networks(&self) -> BTreeMap<&str, &str> {
         fields(&self.json["NetworkSettings"]["Networks"])
+            // Podman lists those of the owner, but refuses to create a sidecar with them.
+            .filter(|_| self.network_owner().is_none())
             .map(|(name, it)| (name.as_str(), text(&it["NetworkID"])))
             .filter(|it| !["bridge", "host", "none", "podman"].contains(&it.0))
             .collect()
@@ -247,20 +263,47 @@ impl Container {
         all
     }
 
+    pub(super) fn is_known_as(&self, id_or_name: &str) -> bool {
+        [self.id(), self.name()].contains(&id_or_name)
+    }
+
+    /// Podman creates such a container with its pod.
+    pub(super) fn is_pod_infrastructure(&self) -> bool {
+        self.json["IsInfra"] == true
+    }
+
+    /// The ID or name of the container whose network it uses.
+    pub(super) fn network_owner(&self) -> Option<&str> {
+        text(&self.json["HostConfig"]["NetworkMode"]).strip_prefix("container:")
+    }
+
+    /// The IDs or names of the containers whose namespaces it joins at a start.
+    pub(super) fn namespace_owners(&self) -> impl Iterator<Item = &str> {
+        ["NetworkMode", "PidMode", "IpcMode"]
+            .into_iter()
+            .filter_map(|it| text(&self.json["HostConfig"][it]).strip_prefix("container:"))
+    }
+
+    /// Those, and the containers of its `volumes_from` and its links in the default network.
+    pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
+        let host = &self.json["HostConfig"];
+        let named = items(&host["VolumesFrom"]).chain(items(&host["Links"]));
+        self.namespace_owners()
+            .chain(named.filter_map(|it| text(it).trim_start_matches('/').split(':').next()))
+    }
+
+    /// Its owners, and the other containers without which Podman does not start it.
+    pub(super) fn references(&self) -> BTreeSet<&str> {
+        self.owners()
+            .chain(items(&self.json["Dependencies"]).map(text))
+            .collect()
+    }
+
     /// Those of `others` that it needs, by name.
     pub(super) fn dependencies(&self, others: &[Container]) -> BTreeMap<String, Dependency> {
-        let host = &self.json["HostConfig"];
-        let references = [
-            &self.json["Dependencies"],
-            &host["NetworkMode"],
-            &host["PidMode"],
-            &host["IpcMode"],
-            &host["VolumesFrom"],
-        ]
-        .map(Value::to_string)
-        .concat();
+        let references = self.references();
         let of = |other: &Container| {
-            if references.contains(other.id()) {
+            if references.iter().any(|it| other.is_known_as(it)) {
                 return Some(Dependency::Bound);
             }
             let mut declared = self

@@ -7,14 +7,13 @@ use std::path::Path;
 use module::Engine;
 use serde::{Deserialize, Serialize};
 
-use super::Stack;
 use super::container::Container;
 use super::engine::Client;
 use super::guard::{Flag, blocked};
 use super::record::{Record, now_unix_s, writer};
 use super::standby::Needs;
-use super::storage;
 use super::verdict::{Judge, Verdict};
+use super::{Stack, sidecar, storage};
 use crate::{Error, Result};
 
 /// Records the containers, and judges them.
@@ -131,13 +130,20 @@ pub struct AuditStack(pub Stack);
 impl AuditStack {
     pub(crate) fn run(self, _root: &Path) -> Result<Option<Error>> {
         let (stack, (own, others)) = (&self.0, partition(&self.0)?);
-        let lost = storage::unprotected(stack, &Record::load(stack)?.unwrap_or_default(), &own)?;
-        let lost = lost.or_else(|| storage::moved_project(stack, &own));
-        let neighbours = storage::neighbours(&own, &others);
-        let next = format!(
-            "skcli module config {}    # add its project to <compose>, or accept this",
+        let record = Record::load(stack)?.unwrap_or_default();
+        let how_to_add = format!(
+            "skcli module config {}    # add its project to <compose>",
             stack.module
         );
+        if let Err(error) =
+            sidecar::require_owners(stack.client(), &record, (&own, &others), &how_to_add)
+        {
+            return Ok(Some(error));
+        }
+        let lost = storage::unprotected(stack, &record, &own)?;
+        let lost = lost.or_else(|| storage::moved_project(stack, &own));
+        let neighbours = storage::neighbours(&own, &others);
+        let next = how_to_add + ", or accept this";
         Ok(lost.or((!neighbours.is_empty()).then(|| Error::new(neighbours.join("; "), next))))
     }
 }

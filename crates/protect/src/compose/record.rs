@@ -250,16 +250,19 @@ impl Record {
         let present = by_name(containers);
         let mut jobs = BTreeSet::new();
         for (name, container) in &present {
-            let needed = container.dependencies(containers);
+            let mut needed = container.dependencies(containers);
             jobs.extend(
                 needed
                     .iter()
                     .filter(|it| *it.1 == Dependency::Completed)
                     .map(|it| it.0.clone()),
             );
-            self.containers
-                .entry((*name).to_owned())
-                .and_modify(|it| it.dependencies.extend(needed));
+            let Some(entry) = self.containers.get_mut(*name) else {
+                continue;
+            };
+            // Its definition still names an owner that Compose has replaced.
+            needed.retain(|it, _| entry.dependencies.get(it) != Some(&Dependency::Bound));
+            entry.dependencies.extend(needed);
         }
         self.containers.retain(|name, entry| {
             let Some(container) = present.get(name.as_str()) else {

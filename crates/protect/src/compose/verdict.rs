@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::container::Container;
 use super::engine::Client;
 use super::record::{Record, by_name};
+use super::sidecar;
 use crate::Error;
 
 /// The restart policy of a failed container gets this time, and so does a `compose up` that replaces what it needs.
@@ -102,7 +103,14 @@ impl Judge<'_> {
         let settled_unix_s = last_start_unix_s.unwrap_or(0) + FAILURE_GRACE.as_secs() as i64;
         let wanted = record.containers.iter().filter(|it| it.1.history.is_wanted);
         let verdicts = wanted.map(|(name, entry)| match present.get(name.as_str()) {
-            Some(container) => self.one(container, &entry.history, settled_unix_s),
+            Some(container) => match sidecar::lost_network(container, entry, &present) {
+                Some(owner) if container.status() == "running" => {
+                    let may_recover = entry.history.has_worked
+                        && sidecar::have_owners_worked(container, record, &present);
+                    self.disconnected(name, owner, may_recover)
+                }
+                _ => self.one(container, &entry.history, settled_unix_s),
+            },
             None if entry.instances.is_empty() => Verdict::Broken(Error::new(
                 format!(
                     "{name} could not be created from its image {}",
@@ -126,6 +134,20 @@ impl Judge<'_> {
                 self.client.hint(&["compose", "up", "-d"]),
             ))
         })
+    }
+
+    fn disconnected(&self, name: &str, owner: &Container, may_recover: bool) -> Verdict {
+        let finding = Error::new(
+            format!(
+                "{name} has lost the network of {}, which was restarted or replaced",
+                owner.name()
+            ),
+            format!("skcli module restart {}", self.module),
+        );
+        match may_recover {
+            true => Verdict::Failed(finding, true),
+            false => Verdict::Broken(finding),
+        }
     }
 
     fn one(&self, container: &Container, history: &History, settled_unix_s: i64) -> Verdict {

@@ -12,7 +12,7 @@ use crate::compose::observation::{ListProjects, partition};
 use crate::compose::record::Record;
 use crate::compose::standby::Needs;
 use crate::compose::storage::{self, Need, Storage};
-use crate::compose::{Stack, guard};
+use crate::compose::{Stack, guard, sidecar};
 use crate::coverage::{Coverage, is_volatile};
 use crate::files::is_clutter;
 use crate::processes::Process;
@@ -87,6 +87,12 @@ impl Containers {
             .retain(|it| !it.starts_with(storage::IN_CONTAINER));
         let (own, others) = partition(&stack)?;
         let record = Record::first(&stack, &own)?;
+        sidecar::require_owners(
+            stack.client(),
+            &record,
+            (&own, &others),
+            "repeat the command with a further --compose for its project, or move it into this project",
+        )?;
         let mut storage = Storage::of(&record, &own, &stack.coverage);
         let paths = |need| {
             storage

@@ -10,7 +10,7 @@ use crate::compose::container::{Container, Dependency, start_order};
 use crate::compose::engine::{Client, reference};
 use crate::compose::guard::Flag;
 use crate::compose::record::{Entry, Image, Record, by_name, writer};
-use crate::compose::{Stack, layer, observation};
+use crate::compose::{Stack, layer, observation, sidecar};
 use crate::{Error, Result};
 
 /// After this time a container starts although what it needs is not ready.
@@ -91,6 +91,7 @@ impl<'a> Start<'a> {
                 && entry.instances.contains_key(container.id())
                 && networks.suit(container)
                 && bound.all(|it| kept.contains_key(it.0))
+                && sidecar::replaced_owner(container, entry, &present).is_none()
             {
                 kept.insert(name, container.id());
             }
@@ -112,7 +113,7 @@ impl<'a> Start<'a> {
             if created.is_err() {
                 self.remove(&self.list()?, |it| it.name() == name)?;
             }
-            self.tolerate(name, created)?;
+            self.tolerate(name, created, false)?;
         }
         // Otherwise the next `compose up` would take the image that had this name here.
         if self.record.writer != writer(self.root, &self.stack.module) || kept.len() < order.len() {
@@ -210,12 +211,12 @@ impl<'a> Start<'a> {
         Ok(())
     }
 
-    /// A container that has never run must not keep the others down. The status reports it.
-    fn tolerate(&mut self, name: &str, result: Result<()>) -> Result<()> {
+    /// A container that has never run, or whose owner has never worked, must not keep the others down. The status reports it.
+    fn tolerate(&mut self, name: &str, result: Result<()>, lacks_owner: bool) -> Result<()> {
         let Err(error) = result else { return Ok(()) };
         let why = format!("could not start the container {name}: {error}");
         match self.record.containers.get(name) {
-            Some(entry) if entry.history.is_wanted && entry.history.has_run => {
+            Some(entry) if entry.history.is_wanted && entry.history.has_run && !lacks_owner => {
                 return Err(Error::new(why, ""));
             }
             _ => self.log.push(format!("warning: {why}")),
@@ -248,9 +249,11 @@ impl<'a> Start<'a> {
                     )
                 }))
             });
-            results
-                .into_iter()
-                .try_for_each(|(name, result)| self.tolerate(name, result))?;
+            for (name, result) in results {
+                let lacks_owner =
+                    !sidecar::have_owners_worked(present[name], &self.record, &present);
+                self.tolerate(name, result, lacks_owner)?;
+            }
         }
         Ok(())
     }

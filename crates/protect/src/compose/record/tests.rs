@@ -154,3 +154,60 @@ fn a_removed_service_is_forgotten_but_a_removed_project_is_not() {
         );
     }
 }
+
+#[test]
+fn regression_a_sidecar_that_has_lost_its_network_restarts_the_module() {
+    // The owner's ID, network namespace and start, and whether the sidecar in namespace 1, started at 12:00, has failed.
+    for case @ (id, namespace, started, expected) in [
+        ("id-db", "1", "11:00", false),
+        ("id-db", "1", "13:00", false),
+        ("id-db", "2", "11:00", false),
+        ("id-db", "2", "13:00", true),
+        ("successor", "2", "13:00", true),
+    ] {
+        let (mut db, mut worker) = (container("db", "running"), container("worker", "running"));
+        worker.json["HostConfig"] = json!({ "NetworkMode": "container:id-db" });
+        worker.json["Config"]["Labels"]["com.docker.compose.depends_on"] = "db".into();
+        worker.json["State"]["StartedAt"] = "2027-01-05T12:00:00Z".into();
+        worker.network = Some("1".into());
+        db.json["State"]["StartedAt"] = format!("2027-01-05T{started}:00Z").into();
+        db.network = Some(namespace.into());
+        let now_unix_s = db.started_unix_s() + 7200;
+        let (mut record, mut all) = (sample(), [db, worker, container("web", "running")]);
+        record.containers.remove("shop-job-1");
+        record.advance(&all, now_unix_s);
+        all[0].json["Id"] = id.into();
+        record.advance(&all, now_unix_s);
+        let judge = Judge {
+            client: Client(module::Engine::Docker),
+            module: "shop",
+            now_unix_s,
+        };
+        let verdict = judge.all(&record, &all);
+        match expected {
+            true => assert!(
+                matches!(verdict, Verdict::Failed(_, true)),
+                "{case:?}: {verdict:?}"
+            ),
+            false => assert_eq!(verdict, Verdict::Running(0), "{case:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_container_names_the_hardware_and_the_containers_that_the_standby_needs() {
+    let mut web = container("web", "running");
+    web.json["HostConfig"] = json!({ "CpusetCpus": "0,4-7", "Devices": [{ "PathOnHost": "/dev/ttyUSB0" }],
+        "PidMode": "container:77aa", "VolumesFrom": ["store:ro"], "Links": ["/cache:/shop-web-1/redis"] });
+    let processor = |it| PathBuf::from(format!("/sys/devices/system/cpu/cpu{it}"));
+    assert_eq!(
+        web.hardware(),
+        [
+            "/dev/ttyUSB0".into(),
+            processor(0),
+            processor(4),
+            processor(7)
+        ]
+    );
+    assert_eq!(Vec::from_iter(web.owners()), ["77aa", "store", "cache"]);
+}

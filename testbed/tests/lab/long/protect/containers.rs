@@ -1,5 +1,7 @@
 //! `skcli protect --compose`, with Docker and Podman.
 
+mod sidecars;
+
 use testbed::guest::{Fault, Image};
 
 use super::Pair;
