@@ -238,6 +238,20 @@ impl Container {
         stored.map(mount).collect()
     }
 
+    /// The files that stand for the hardware that it asks for: devices, a GPU, and the processors of `cpuset`.
+    pub(super) fn hardware(&self) -> Vec<PathBuf> {
+        let host = &self.json["HostConfig"];
+        let devices = items(&host["Devices"]).map(|it| text(&it["PathOnHost"]).into());
+        let gpu = items(&host["DeviceRequests"])
+            .map(|_| PathBuf::from("/dev/nvidiactl"))
+            .filter(|it| it.exists());
+        let processors = text(&host["CpusetCpus"])
+            .split([',', '-'])
+            .filter_map(|it| it.trim().parse::<u32>().ok())
+            .map(|it| format!("/sys/devices/system/cpu/cpu{it}").into());
+        devices.chain(gpu).chain(processors).collect()
+    }
+
     /// The name and ID of each of its networks, without those that every engine has.
     pub(crate) fn networks(&self) -> BTreeMap<&str, &str> {
         fields(&self.json["NetworkSettings"]["Networks"])

@@ -12,6 +12,7 @@ use crate::Result;
 
 /// The settings of a network endpoint. Its other fields are what the engine has assigned.
 const ENDPOINT_FIELDS: [&str; 5] = ["IPAMConfig", "Links", "Aliases", "DriverOpts", "GwPriority"];
+const NANOCPUS_PER_PROCESSOR: u64 = 1_000_000_000;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Definition {
@@ -87,6 +88,13 @@ impl Definition {
                     .or_else(|| further.pop_first());
                 body["NetworkingConfig"] = json!({ "EndpointsConfig": BTreeMap::from_iter(first) });
                 body["Image"] = image.into();
+                // Docker refuses a limit above the processors of this server, which may have fewer than the other.
+                if let Some(limit @ 1..) = body["HostConfig"]["NanoCpus"].as_u64()
+                    && let Some(count) = client.request("GET", "/info", b"")?["NCPU"].as_u64()
+                {
+                    body["HostConfig"]["NanoCpus"] =
+                        limit.min(count * NANOCPUS_PER_PROCESSOR).into();
+                }
                 let created = client.request(
                     "POST",
                     &format!("/containers/create?name={name}"),

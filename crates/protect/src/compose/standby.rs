@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::Stack;
-use super::container::{items, text};
+use super::container::text;
 use super::engine::{Client, Store, reference};
 use super::guard::Flag;
 use super::record::Record;
@@ -125,10 +125,6 @@ impl Needs {
             .filter_map(|it| Some((it.0.clone(), private_owner(it.0)?)))
             .collect();
         let local = paths.into_iter().filter(|it| it.1.0 == Need::Local);
-        let devices = containers
-            .iter()
-            .flat_map(|it| items(&it.json["HostConfig"]["Devices"]))
-            .map(|it| PathBuf::from(text(&it["PathOnHost"])));
         Ok(Needs {
             images: images.collect(),
             owners,
@@ -144,7 +140,7 @@ impl Needs {
             paths: local
                 .map(|it| it.0)
                 .filter(|it| it.exists() && !it.is_dir())
-                .chain(devices)
+                .chain(containers.iter().flat_map(|it| it.hardware()))
                 .collect(),
         })
     }
@@ -206,8 +202,8 @@ impl PrepareStandby {
         require_unshared(client, &others, &stack.coverage.replicated)?;
         if let Some(path) = needs.paths.iter().find(|it| !it.exists()) {
             return Err(Error::new(
-                format!("{} is missing, which a container mounts", path.display()),
-                "install or create it, as on the primary",
+                format!("{} is missing, which a container needs", path.display()),
+                "install or create it, as on the primary, or change the Compose file",
             ));
         }
         let present = client.image_ids()?;

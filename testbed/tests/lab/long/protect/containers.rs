@@ -1,5 +1,6 @@
 //! `skcli protect --compose`, with Docker and Podman.
 
+mod processors;
 mod sidecars;
 
 use testbed::guest::{Fault, Image};
