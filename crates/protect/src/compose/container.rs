@@ -60,6 +60,15 @@ pub(super) fn is_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
+/// Docker's own file about the container that `json` describes.
+pub(super) fn stored_by_docker(json: &Value) -> Option<Value> {
+    let file = Path::new(text(&json["HostnamePath"]))
+        .parent()?
+        .with_file_name(text(&json["Id"]))
+        .join("config.v2.json");
+    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
+}
+
 fn unix_s(value: &Value) -> i64 {
     chrono::DateTime::parse_from_rfc3339(text(value)).map_or(0, |it| it.timestamp())
 }
@@ -67,13 +76,7 @@ fn unix_s(value: &Value) -> i64 {
 impl Container {
     pub(super) fn new(json: Value) -> Container {
         // Docker does not show this fact, on which `unless-stopped` rests.
-        let stored = || {
-            let file = Path::new(text(&json["HostnamePath"]))
-                .parent()?
-                .with_file_name(text(&json["Id"]))
-                .join("config.v2.json");
-            serde_json::from_slice::<Value>(&std::fs::read(file).ok()?).ok()?["HasBeenManuallyStopped"].as_bool()
-        };
+        let stored = || stored_by_docker(&json)?["HasBeenManuallyStopped"].as_bool();
         let state = &json["State"];
         // Podman omits a false value. Before version 5, whose signal is a name, it has none at all.
         let is_likely = json["Config"]["StopSignal"].is_number()

@@ -1,12 +1,15 @@
 //! How to create a container again. It keeps its labels, so Compose takes it for its own, and finds it up to date.
 
+mod podman;
+
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use module::Engine;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::container::{Container, fields, is_id, items, text};
+use super::container::{Container, fields, is_id, items, stored_by_docker, text};
 use super::engine::Client;
 use crate::Result;
 
@@ -25,6 +28,9 @@ pub(super) enum Definition {
     Command {
         arguments: Vec<String>,
         pod: Option<(String, Vec<String>)>,
+        /// The arguments may have paths that are relative to it.
+        #[serde(default)]
+        directory: PathBuf,
     },
 }
 
@@ -53,11 +59,21 @@ impl Definition {
                 {
                     *mode = network["Name"].clone();
                 }
+                // Docker reports a MAC address whether or not it was requested.
+                let stored = stored_by_docker(&json).unwrap_or_default();
+                for (name, endpoint) in fields(&stored["NetworkSettings"]["Networks"]) {
+                    json["NetworkSettings"]["Networks"][name]["DesiredMacAddress"] =
+                        endpoint["DesiredMacAddress"].clone();
+                }
                 Ok(request(&json, container, others))
             }
             (Engine::Podman, None) => {
-                let compatible =
-                    client.request("GET", &format!("/containers/{}/json", container.id()), b"")?;
+                let id = container.id();
+                let mut compatible =
+                    client.request("GET", &format!("/containers/{id}/json"), b"")?;
+                let spec =
+                    client.parse(&client.run(&["generate", "spec", "--name=false", id])?)?;
+                podman::correct(&mut compatible, json, &spec);
                 Ok(request(&compatible, container, others))
             }
             (Engine::Podman, Some(arguments)) => {
@@ -72,9 +88,44 @@ impl Definition {
                 Ok(Definition::Command {
                     arguments: self_contained(arguments, container),
                     pod,
+                    directory: container.directory().to_owned(),
                 })
             }
         }
+    }
+
+    /// Adds the settings that Podman reveals only once `container` has started.
+    pub(super) fn complete(&mut self, container: &Container) {
+        if let Definition::Request { body, .. } = self
+            && let Ok(bytes) = std::fs::read(text(&container.json["OCIConfigPath"]))
+            && let Ok(runtime) = serde_json::from_slice(&bytes)
+        {
+            podman::add_runtime_settings(&mut body["HostConfig"], &runtime);
+        }
+    }
+
+    /// Whether it asks for a particular IP address in `network`, which is one of its own.
+    pub(super) fn has_fixed_address(&self, network: &str) -> bool {
+        match self {
+            Definition::Request { endpoints, .. } => endpoints
+                .get(network)
+                .is_some_and(|it| fields(&it["IPAMConfig"]).any(|it| !it.1.is_null())),
+            Definition::Command { arguments, .. } => arguments
+                .iter()
+                .any(|it| it.starts_with("--") && it.contains("ip=")),
+        }
+    }
+
+    /// A device of `container` that a new one would lack. Podman does not report which devices were requested through CDI.
+    pub(super) fn missing_device<'a>(&self, container: &'a Container) -> Option<&'a Path> {
+        let Definition::Request { body, .. } = self else {
+            return None;
+        };
+        let requested =
+            || items(&body["HostConfig"]["Devices"]).map(|it| text(&it["PathInContainer"]));
+        items(&container.json["HostConfig"]["Devices"])
+            .map(|it| Path::new(text(&it["PathInContainer"])))
+            .find(|device| !requested().any(|it| device.starts_with(it)))
     }
 
     /// Returns the ID of the new container. `image` is the name of its image, or the ID if that name has a digest.
@@ -82,11 +133,15 @@ impl Definition {
         match self {
             Definition::Request { body, endpoints } => {
                 let (mut body, mut further) = (body.clone(), endpoints.clone());
-                // Before version 25, Docker creates a container with only one network.
                 let first = further
                     .remove_entry(text(&body["HostConfig"]["NetworkMode"]))
                     .or_else(|| further.pop_first());
-                body["NetworkingConfig"] = json!({ "EndpointsConfig": BTreeMap::from_iter(first) });
+                let mut initial = BTreeMap::from_iter(first);
+                // Docker ignores the MAC address for a network that is connected later.
+                if !further.is_empty() && accepts_several_networks(client)? {
+                    initial.append(&mut further);
+                }
+                body["NetworkingConfig"] = json!({ "EndpointsConfig": initial });
                 body["Image"] = image.into();
                 // Docker refuses a limit above the processors of this server, which may have fewer than the other.
                 if let Some(limit @ 1..) = body["HostConfig"]["NanoCpus"].as_u64()
@@ -110,7 +165,11 @@ impl Definition {
                 }
                 Ok(text(&created["Id"]).to_owned())
             }
-            Definition::Command { arguments, pod } => {
+            Definition::Command {
+                arguments,
+                pod,
+                directory,
+            } => {
                 if let Some((name, arguments)) = pod
                     && !client.names("pod")?.contains(name)
                 {
@@ -124,10 +183,27 @@ impl Definition {
                 let arguments = arguments
                     .iter()
                     .map(|it| if is_pinned_image(it) { image } else { it });
-                client.run(&Vec::from_iter(["create"].into_iter().chain(arguments)))
+                let directory = if directory.is_dir() {
+                    directory
+                } else {
+                    Path::new("/")
+                };
+                client.run_in(
+                    directory,
+                    &Vec::from_iter(["create"].into_iter().chain(arguments)),
+                )
             }
         }
     }
+}
+
+/// Before version 1.44 of its API, Docker creates a container with only one network.
+fn accepts_several_networks(client: Client) -> Result<bool> {
+    let version = client.request("GET", "/version", b"")?;
+    let numbers = text(&version["ApiVersion"])
+        .split('.')
+        .filter_map(|it| it.parse::<u32>().ok());
+    Ok(numbers.ge([1, 44]))
 }
 
 /// `NAME:TARGET` for each volume that `settings` do not name. A new container would get an empty one instead.
@@ -171,7 +247,11 @@ fn request(json: &Value, container: &Container, others: &[Container]) -> Definit
         body["ExposedPorts"] = Value::Null;
     }
     body["HostConfig"] = host;
-    let endpoint = |all: &Value| Value::from_iter(ENDPOINT_FIELDS.map(|it| (it, all[it].clone())));
+    let endpoint = |all: &Value| {
+        let mut settings = Value::from_iter(ENDPOINT_FIELDS.map(|it| (it, all[it].clone())));
+        settings["MacAddress"] = all["DesiredMacAddress"].clone();
+        settings
+    };
     let networks = fields(&json["NetworkSettings"]["Networks"])
         .filter(|it| container.networks().contains_key(it.0.as_str()));
     Definition::Request {

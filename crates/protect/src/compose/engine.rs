@@ -67,7 +67,15 @@ impl Client {
     }
 
     pub(super) fn run(self, arguments: &[&str]) -> Result<String> {
-        let output = self.command(arguments).output().at("run", self.0.name())?;
+        self.run_in(Path::new("/"), arguments)
+    }
+
+    pub(super) fn run_in(self, directory: &Path, arguments: &[&str]) -> Result<String> {
+        let output = self
+            .command(arguments)
+            .current_dir(directory)
+            .output()
+            .at("run", self.0.name())?;
         if !output.status.success() {
             return Err(Error::new(
                 self.failure(&output.stderr),
@@ -131,7 +139,7 @@ impl Client {
             .ok()
     }
 
-    fn parse(self, output: &str) -> Result<Value> {
+    pub(super) fn parse(self, output: &str) -> Result<Value> {
         // The message of serde may quote a secret.
         serde_json::from_str(output).map_err(|_| {
             Error::new(

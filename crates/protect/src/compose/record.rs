@@ -228,10 +228,19 @@ impl Record {
                 self.containers.insert(name.to_owned(), entry);
                 has_changed = true;
             }
+            if let Some(entry) = self.containers.get_mut(name)
+                && entry.instances.get(container.id()) == Some(&None)
+            {
+                entry.definition.complete(container);
+            }
         }
         if has_changed {
             self.containers.retain(|_, it| !it.instances.is_empty());
-            self.resources.read(client, containers)?;
+            self.resources.read(client, containers, |network| {
+                self.containers.values().any(|it| {
+                    it.networks.contains(network) && it.definition.has_fixed_address(network)
+                })
+            })?;
         }
         self.containers
             .retain(|_, it| stack.settings.projects.contains(&it.project));

@@ -57,7 +57,7 @@ fn common_arguments(json: &Value) -> BTreeSet<String> {
 }
 
 impl Network {
-    fn of(json: &Value, containers: &[Container]) -> Network {
+    fn of(json: &Value, has_fixed_address: bool) -> Network {
         let (mut arguments, mut addresses) = (common_arguments(json), Vec::new());
         let is_bridge = field(json, "Driver") == "bridge";
         let flags = [
@@ -101,17 +101,10 @@ impl Network {
                     .map(|it| format!("--aux-address={}={}", it.0, text(it.1))),
             );
         }
-        let has_fixed_address = |it: &Container| {
-            let endpoint = &it.json["NetworkSettings"]["Networks"][text(field(json, "Name"))];
-            let mut words = items(&it.json["Config"]["CreateCommand"]).map(text);
-            fields(&endpoint["IPAMConfig"]).next().is_some()
-                || endpoint.is_object()
-                    && words.any(|it| it.starts_with("--") && it.contains("ip="))
-        };
         Network {
             arguments,
             addresses,
-            is_fixed: !is_bridge || containers.iter().any(has_fixed_address),
+            is_fixed: !is_bridge || has_fixed_address,
         }
     }
 
@@ -156,7 +149,12 @@ fn create<'a>(
 
 impl Resources {
     /// Adds or renews those of `containers`.
-    pub(super) fn read(&mut self, client: Client, containers: &[Container]) -> Result<()> {
+    pub(super) fn read(
+        &mut self,
+        client: Client,
+        containers: &[Container],
+        has_fixed_address: impl Fn(&str) -> bool,
+    ) -> Result<()> {
         let volumes = BTreeSet::from_iter(
             containers
                 .iter()
@@ -182,10 +180,9 @@ impl Resources {
                 .any(|it| it.networks().contains_key(name.as_str()))
         });
         for json in client.inspect("network", networks.iter().map(String::as_str))? {
-            self.networks.insert(
-                text(field(&json, "Name")).to_owned(),
-                Network::of(&json, containers),
-            );
+            let name = text(field(&json, "Name"));
+            self.networks
+                .insert(name.to_owned(), Network::of(&json, has_fixed_address(name)));
         }
         Ok(())
     }
@@ -230,7 +227,7 @@ impl Resources {
                 && self
                     .networks
                     .get(name)
-                    .is_some_and(|it| !Network::of(&json, &[]).serves_as(it))
+                    .is_some_and(|it| !Network::of(&json, false).serves_as(it))
             {
                 found.outdated.push(name.to_owned());
             } else {

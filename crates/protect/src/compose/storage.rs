@@ -168,6 +168,17 @@ impl Storage {
                     format!("{name} has secrets of Podman, which you must create on both servers"),
                 );
             }
+            if let Some(entry) = record.containers.get(name)
+                && let Some(device) = entry.definition.missing_device(container)
+            {
+                storage.obstacles.insert(
+                    in_container(device),
+                    format!(
+                        "{name} would lose the CDI device {}, unless podman-compose creates it",
+                        device.display()
+                    ),
+                );
+            }
         }
         let is_open =
             |it: &PathBuf| !tree::is_below(it, local) && !tree::is_below(&real(it), local);

@@ -1,6 +1,7 @@
 //! `skcli protect --compose`, with Docker and Podman.
 
 mod processors;
+mod settings;
 mod sidecars;
 
 use testbed::guest::{Fault, Image};
