@@ -12,6 +12,7 @@ pub mod observation;
 pub(crate) mod record;
 mod resources;
 pub(crate) mod sidecar;
+mod sources;
 pub mod standby;
 pub(crate) mod storage;
 pub mod verdict;

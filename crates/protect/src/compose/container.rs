@@ -220,6 +220,10 @@ impl Container {
         }
     }
 
+    pub(super) fn is_always_restarted(&self) -> bool {
+        ["always", "unless-stopped"].contains(&&*self.restart_policy())
+    }
+
     pub(super) fn image_id(&self) -> &str {
         text(&self.json["Image"]).trim_start_matches("sha256:")
     }

@@ -59,11 +59,17 @@ impl Definition {
                 {
                     *mode = network["Name"].clone();
                 }
-                // Docker reports a MAC address whether or not it was requested.
-                let stored = stored_by_docker(&json).unwrap_or_default();
-                for (name, endpoint) in fields(&stored["NetworkSettings"]["Networks"]) {
+                // From the first start, Docker reports a MAC address whether or not it was requested.
+                let (source, field) = match text(&json["HostnamePath"]) {
+                    "" => (json.clone(), "MacAddress"),
+                    _ => (
+                        stored_by_docker(&json).unwrap_or_default(),
+                        "DesiredMacAddress",
+                    ),
+                };
+                for (name, endpoint) in fields(&source["NetworkSettings"]["Networks"]) {
                     json["NetworkSettings"]["Networks"][name]["DesiredMacAddress"] =
-                        endpoint["DesiredMacAddress"].clone();
+                        endpoint[field].clone();
                 }
                 Ok(request(&json, container, others))
             }
@@ -116,16 +122,23 @@ impl Definition {
         }
     }
 
-    /// A device of `container` that a new one would lack. Podman does not report which devices were requested through CDI.
-    pub(super) fn missing_device<'a>(&self, container: &'a Container) -> Option<&'a Path> {
+    /// The path of each device that a request names, on the server and in the container.
+    pub(super) fn devices(&self) -> Option<Vec<[&Path; 2]>> {
         let Definition::Request { body, .. } = self else {
             return None;
         };
-        let requested =
-            || items(&body["HostConfig"]["Devices"]).map(|it| text(&it["PathInContainer"]));
+        let devices = items(&body["HostConfig"]["Devices"]);
+        Some(Vec::from_iter(devices.map(|it| {
+            ["PathOnHost", "PathInContainer"].map(|field| Path::new(text(&it[field])))
+        })))
+    }
+
+    /// A device of `container` that a new one may lack. Podman does not report which devices were requested through CDI.
+    pub(super) fn missing_device<'a>(&self, container: &'a Container) -> Option<&'a Path> {
+        let requested = self.devices()?;
         items(&container.json["HostConfig"]["Devices"])
             .map(|it| Path::new(text(&it["PathInContainer"])))
-            .find(|device| !requested().any(|it| device.starts_with(it)))
+            .find(|device| !requested.iter().any(|[_, it]| device.starts_with(it)))
     }
 
     /// Returns the ID of the new container. `image` is the name of its image, or the ID if that name has a digest.

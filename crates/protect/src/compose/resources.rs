@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Stack;
 use super::container::{Container, PROJECT_LABEL, fields, items, text};
 use super::engine::Client;
+use super::{Stack, sources};
 use crate::error::{Context as _, Result};
 
 /// By name.
@@ -57,7 +57,7 @@ fn common_arguments(json: &Value) -> BTreeSet<String> {
 }
 
 impl Network {
-    fn of(json: &Value, has_fixed_address: bool) -> Network {
+    fn of(json: &Value) -> Network {
         let (mut arguments, mut addresses) = (common_arguments(json), Vec::new());
         let is_bridge = field(json, "Driver") == "bridge";
         let flags = [
@@ -75,7 +75,11 @@ impl Network {
                 .filter(|_| !is_bridge)
                 .map(|it| format!("--opt=parent={it}")),
         );
-        for subnet in items(&json["IPAM"]["Config"]).chain(items(&json["subnets"])) {
+        let mut subnets =
+            Vec::from_iter(items(&json["IPAM"]["Config"]).chain(items(&json["subnets"])));
+        // Podman pairs the ranges with the first subnets.
+        subnets.sort_by_key(|it| !it["lease_range"].is_object());
+        for subnet in subnets {
             for (option, name) in [
                 ("subnet", "Subnet"),
                 ("gateway", "Gateway"),
@@ -104,28 +108,27 @@ impl Network {
         Network {
             arguments,
             addresses,
-            is_fixed: !is_bridge || has_fixed_address,
+            is_fixed: !is_bridge,
         }
+    }
+
+    fn subnets(&self) -> BTreeSet<&str> {
+        let subnets = self.addresses.iter();
+        subnets
+            .filter_map(|it| it.strip_prefix("--subnet="))
+            .collect()
     }
 
     /// Engines add labels and options of their own.
     fn serves_as(&self, wanted: &Network) -> bool {
         let is_flag = |it: &&String| !it.contains('=');
-        let subnets = |it: &Network| {
-            BTreeSet::from_iter(
-                it.addresses
-                    .iter()
-                    .filter(|it| it.starts_with("--subnet"))
-                    .cloned(),
-            )
-        };
         self.arguments.is_superset(&wanted.arguments)
             && self
                 .arguments
                 .iter()
                 .filter(is_flag)
                 .all(|it| wanted.arguments.contains(it))
-            && (!wanted.is_fixed || subnets(self) == subnets(wanted))
+            && (!wanted.is_fixed || self.subnets() == wanted.subnets())
     }
 }
 
@@ -179,10 +182,14 @@ impl Resources {
                 .iter()
                 .any(|it| it.networks().contains_key(name.as_str()))
         });
+        let texts = sources::contents(containers);
         for json in client.inspect("network", networks.iter().map(String::as_str))? {
-            let name = text(field(&json, "Name"));
-            self.networks
-                .insert(name.to_owned(), Network::of(&json, has_fixed_address(name)));
+            let (name, mut network) = (text(field(&json, "Name")), Network::of(&json));
+            // The engines do not record whether they have chosen a subnet themselves.
+            let is_named = |subnet| texts.iter().any(|it| sources::names_subnet(it, subnet));
+            network.is_fixed |=
+                has_fixed_address(name) || network.subnets().into_iter().any(is_named);
+            self.networks.insert(name.to_owned(), network);
         }
         Ok(())
     }
@@ -227,7 +234,7 @@ impl Resources {
                 && self
                     .networks
                     .get(name)
-                    .is_some_and(|it| !Network::of(&json, false).serves_as(it))
+                    .is_some_and(|it| !Network::of(&json).serves_as(it))
             {
                 found.outdated.push(name.to_owned());
             } else {

@@ -125,6 +125,10 @@ impl Needs {
             .filter_map(|it| Some((it.0.clone(), private_owner(it.0)?)))
             .collect();
         let local = paths.into_iter().filter(|it| it.1.0 == Need::Local);
+        let devices = record
+            .containers
+            .values()
+            .filter_map(|it| it.definition.devices());
         Ok(Needs {
             images: images.collect(),
             owners,
@@ -141,6 +145,8 @@ impl Needs {
                 .map(|it| it.0)
                 .filter(|it| it.exists() && !it.is_dir())
                 .chain(containers.iter().flat_map(|it| it.hardware()))
+                // Podman reports none for a privileged container.
+                .chain(devices.flatten().map(|[it, _]| it.to_owned()))
                 .collect(),
         })
     }

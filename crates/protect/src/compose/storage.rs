@@ -9,7 +9,7 @@ use module::{Matching, shell_words};
 
 use super::container::{Container, Mount, is_id, items};
 use super::record::{Record, by_name, now_unix_s};
-use super::{Stack, layer};
+use super::{Stack, layer, sources};
 use crate::coverage::{self, Addition, Coverage};
 use crate::discovery::is_shared;
 use crate::fallback::TRIAL;
@@ -31,7 +31,6 @@ const OF_SERVER: [&str; 8] = [
 const SHARED_TYPES: [&str; 6] = ["ceph", "cifs", "nfs", "nfs4", "smb3", "tmpfs"];
 /// `--local` takes a path of a container below this one, so that it never excludes a path of the server.
 pub(crate) const IN_CONTAINER: &str = "/in-container";
-const COMPOSE_BYTES_MAX: u64 = 1 << 20;
 
 /// The strongest need of a path counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,43 +98,8 @@ fn may_hold_data(path: &Path) -> bool {
 
 fn beginning(file: &Path, bytes: u64) -> Vec<u8> {
     let mut content = Vec::new();
-    // An unreadable file names nothing.
     let _ = fs::File::open(file).and_then(|it| it.take(bytes).read_to_end(&mut content));
     content
-}
-
-/// The Compose files of a container, and the files beside them that they name, as with `env_file` and `include`.
-fn compose_files(container: &Container) -> BTreeSet<PathBuf> {
-    let named = ["project.config_files", "project.environment_file"]
-        .into_iter()
-        .flat_map(|it| container.label(it).split(','));
-    let mut pending = Vec::from_iter(
-        named
-            .chain([".env"])
-            .map(|it| paths::resolve(container.directory(), Path::new(it))),
-    );
-    let mut found = BTreeSet::new();
-    while let Some(file) = pending.pop() {
-        let is_usable = file.is_absolute()
-            && !coverage::is_volatile(&file)
-            && fs::metadata(&file).is_ok_and(|it| it.is_file() && it.len() <= COMPOSE_BYTES_MAX);
-        if is_usable
-            && found.insert(file.clone())
-            && file
-                .extension()
-                .is_some_and(|it| it == "yml" || it == "yaml")
-        {
-            let text = String::from_utf8_lossy(&beginning(&file, COMPOSE_BYTES_MAX)).into_owned();
-            let words = text.split(|it: char| it.is_whitespace() || ":,\"'[]{}".contains(it));
-            pending.extend(
-                words
-                    .filter(|it| !it.starts_with('/'))
-                    .map(|it| paths::resolve(tree::parent(&file), Path::new(it))),
-            );
-        }
-    }
-    found.retain(|it| Matching::may_copy(it));
-    found
 }
 
 impl Storage {
@@ -155,7 +119,7 @@ impl Storage {
                 .for_each(|it| storage.add_mount(record, name, it));
         }
         for (name, container) in by_name(containers) {
-            for file in compose_files(container) {
+            for file in sources::files(container) {
                 storage.add(
                     &file,
                     Need::Copy,
@@ -174,7 +138,7 @@ impl Storage {
                 storage.obstacles.insert(
                     in_container(device),
                     format!(
-                        "{name} would lose the CDI device {}, unless podman-compose creates it",
+                        "{name} has the device {} from CDI or containers.conf, and Podman does not report how to create it again",
                         device.display()
                     ),
                 );

@@ -58,7 +58,11 @@ impl History {
     }
 
     pub(super) fn adopt(&mut self, container: &Container) {
-        self.is_wanted = container.is_active();
+        // Podman reports it as exited between two restarts.
+        let is_looping = container.restarts() > 0
+            && container.is_always_restarted()
+            && !container.is_stopped_on_request;
+        self.is_wanted = container.is_active() || is_looping;
         self.has_worked |= container.status() == "running" && container.restarts() == 0;
     }
 
@@ -69,7 +73,7 @@ impl History {
         let is_service = self.has_worked
             || container.has_exited_with_engine
             || !container.ports().is_empty()
-            || ["always", "unless-stopped"].contains(&&*container.restart_policy());
+            || container.is_always_restarted();
         let has_finished = container.has_exited()
             && container.exit_code() == 0
             && !container.is_stopped_on_request

@@ -99,9 +99,11 @@ impl<'a> Start<'a> {
         self.remove(&containers, |it| !kept.values().any(|id| *id == it.id()))?;
         for name in &networks.outdated {
             // It stays if other containers use it.
-            if client.run(&["network", "rm", "--", name]).is_ok() {
-                self.record.resources.create_networks(self.stack)?;
-            }
+            let _ = client.run(&["network", "rm", "--", name]);
+        }
+        // Only now, because one may take the former subnet of another.
+        if !networks.outdated.is_empty() {
+            self.record.resources.create_networks(self.stack)?;
         }
         let images = client.image_ids()?;
         // After a crash, a container that is half created must not pass for a change by the operator.

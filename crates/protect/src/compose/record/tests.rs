@@ -211,3 +211,21 @@ fn a_container_names_the_hardware_and_the_containers_that_the_standby_needs() {
     );
     assert_eq!(Vec::from_iter(web.owners()), ["77aa", "store", "cache"]);
 }
+
+#[test]
+fn regression_a_container_between_two_restarts_is_adopted() {
+    for case @ (policy, restarts, is_stopped_on_request, expected) in [
+        ("unless-stopped", 160, false, true),
+        ("always", 1, false, true),
+        ("unless-stopped", 160, true, false),
+        ("always", 0, false, false),
+        ("no", 0, false, false),
+    ] {
+        let (mut db, mut history) = (container("db", "exited"), History::new());
+        db.json["HostConfig"] = json!({ "RestartPolicy": { "Name": policy } });
+        db.json["RestartCount"] = restarts.into();
+        db.is_stopped_on_request = is_stopped_on_request;
+        history.adopt(&db);
+        assert_eq!(history.is_wanted, expected, "{case:?}");
+    }
+}
