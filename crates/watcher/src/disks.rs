@@ -1,7 +1,7 @@
 //! Marks the local file systems and `/etc`, and turns the handles of events into paths. It keeps no descriptor, which would block an unmount.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -16,8 +16,8 @@ use protect::coverage::{is_of_server, is_transient};
 use protect::paths::{is_local_disk, is_on_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
-use crate::table::{Kind, Names, Pending, WRITTEN_NAMES_MAX};
-use crate::{State, sample};
+use crate::table::{Access, Kind, Names, Pending, WRITTEN_NAMES_MAX};
+use crate::{LASTING, State, sample};
 
 /// `FAN_MODIFY` would cost an event for each write, and `FAN_CREATE` a second one for each file. The daemon finds the files that stay open in `/proc`.
 const WRITES: u64 = libc::FAN_CLOSE_WRITE | libc::FAN_MOVED_TO;
@@ -27,6 +27,15 @@ pub(crate) const SETTING_CHANGES: u64 =
 const BATCH: Duration = Duration::from_secs(1);
 /// Covers the events of a batch.
 const RECENT: Duration = Duration::from_secs(5);
+const CROWDED_MAX: usize = 256;
+
+/// A directory in which later names may have displaced one that lasts. It is searched if they prove to be temporary.
+struct Crowded {
+    directory: PathBuf,
+    names: Names,
+    since: SystemTime,
+    due: Instant,
+}
 
 #[derive(Default)]
 pub(crate) struct Disks {
@@ -34,6 +43,7 @@ pub(crate) struct Disks {
     /// By mount: the ids that its events may have, or why it cannot be watched.
     marked: BTreeMap<u64, io::Result<[u64; 2]>>,
     settings_failure: Option<io::Error>,
+    crowded: HashMap<Access, Crowded>,
 }
 
 pub(crate) fn run(state: &State) -> io::Result<Infallible> {
@@ -60,8 +70,20 @@ impl Disks {
             self.settings_failure = self.mark_settings(state).err();
         }
         let pending = state.table.lock().take_pending();
+        self.search_crowded(state);
         self.resolve(state, pending);
         Ok(())
+    }
+
+    fn search_crowded(&mut self, state: &State) {
+        let now = Instant::now();
+        for (access, crowded) in self.crowded.extract_if(|_, it| it.due <= now) {
+            let mut paths = crowded.names.iter().map(|it| crowded.directory.join(&it.0));
+            if paths.all(|it| regular_file(&it, &self.mounts).is_none()) {
+                let files = sample::below(crowded.directory, crowded.since, &self.mounts);
+                add_written(state, &access, files, now);
+            }
+        }
     }
 
     pub(crate) fn unwatched(&self) -> Option<String> {
@@ -126,7 +148,7 @@ impl Disks {
         Ok(())
     }
 
-    fn resolve(&self, state: &State, pending: Pending) {
+    fn resolve(&mut self, state: &State, pending: Pending) {
         // A removed file must neither displace one that lasts, nor lend its age to a new one.
         let known = state.table.lock().written_by(&pending);
         for path in known
@@ -160,12 +182,15 @@ impl Disks {
                 continue;
             }
             let written = self.written_files(access.file_system, &directory, &names);
-            for (path, file) in written.into_iter().filter(|it| is_text(&it.0)) {
-                state
-                    .table
-                    .lock()
-                    .add_written(&access.owner, path, file.uid(), now);
+            if names.len() >= WRITTEN_NAMES_MAX && self.crowded.len() < CROWDED_MAX {
+                self.crowded.entry(access.clone()).or_insert(Crowded {
+                    directory,
+                    names,
+                    since: SystemTime::now() - RECENT,
+                    due: now + LASTING,
+                });
             }
+            add_written(state, &access, written, now);
         }
     }
 
@@ -193,7 +218,6 @@ impl Disks {
             let since = SystemTime::now() - RECENT;
             files = sample::below(directory.to_owned(), since, &self.mounts);
         }
-        files.retain(|it| !is_transient(&it.0));
         files
     }
 
@@ -211,6 +235,15 @@ impl Disks {
                 .filter(|it| is_on_local_disk(it, &self.mounts))?;
             (FileHandle::of(open(&path, OFlags::PATH).ok()?).ok()? == *handle).then_some(path)
         })
+    }
+}
+
+fn add_written(state: &State, access: &Access, files: Vec<(PathBuf, Metadata)>, now: Instant) {
+    for (path, file) in files {
+        if path.to_str().is_some() && !is_transient(&path) {
+            let mut table = state.table.lock();
+            table.add_written(&access.owner, path, file.uid(), now);
+        }
     }
 }
 

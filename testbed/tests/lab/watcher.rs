@@ -63,10 +63,12 @@ fn regression_a_file_that_is_open_for_a_moment_is_reported_and_added() {
 fn regression_a_renamed_directory_and_a_file_among_temporary_ones_are_reported() {
     let site = site();
     // Another process has filled the directory, so that only its new name counts for the module.
-    site.shell("s1", "mkdir -p /srv/{archive,exports,spool,job/a}; echo 1 >/srv/job/a/page
-        echo 'mv /srv/job /srv/archive; echo 1 >/srv/exports/run-42.csv; for name in order $(seq 20); do echo 1 >/srv/spool/$name; done; rm /srv/spool/[0-9]*' >settings
+    // The temporary files in `queue` outlast a batch of the watcher.
+    site.shell("s1", "mkdir -p /srv/{archive,exports,queue,spool,job/a}; echo 1 >/srv/job/a/page
+        echo 'mv /srv/job /srv/archive; echo 1 >/srv/exports/run-42.csv; for name in order $(seq 20); do echo 1 >/srv/spool/$name; done; rm /srv/spool/[0-9]*
+        for name in order $(seq 20); do echo 1 >/srv/queue/$name; done; sleep 2; rm /srv/queue/[0-9]*' >settings
         skcli module restart web --wait 30; rm settings");
-    site.until("s1", "! skcli cluster check >status && grep 'add web --dir /srv/archive --dir /srv/exports --dir /srv/spool  ' status");
+    site.until("s1", "! skcli cluster check >status && grep 'add web --dir /srv/archive --dir /srv/exports --dir /srv/queue --dir /srv/spool  ' status");
 }
 
 #[test]
