@@ -48,6 +48,10 @@ pub(crate) enum ModuleVerb {
     Config(Config),
     /// Copy the primary's configuration files and account numbers to the standby. Shows the differences and asks
     Match(super::protect::Match),
+    /// List the settings, content and account files that Sidekick has saved before replacing or removing them
+    Saved(super::protect::Saved),
+    /// Put such saved files back on one server. Shows the plan and asks
+    RestoreFiles(super::protect::RestoreFiles),
     /// List what a mirror protects, and the files of its primary that a failover would lose
     Coverage(Named),
     /// Add directories, configuration files or logins to a mirror. Shows the plan and asks

@@ -92,6 +92,35 @@ pub(crate) struct Match {
     /// The server whose files are copied [default: the primary, or the source of a farm]
     #[arg(long, value_name = "SERVER")]
     pub(crate) from: Option<String>,
+    /// Copy only this file or directory, in order to decide a conflict; may be repeated
+    #[arg(long, value_name = "PATH", requires = "from")]
+    pub(crate) file: Vec<String>,
+    #[command(flatten)]
+    pub(crate) sure: Sure,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Saved {
+    #[command(flatten)]
+    pub(crate) name: Named,
+    /// List only this file or directory; may be repeated
+    #[arg(long, value_name = "PATH")]
+    pub(crate) file: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreFiles {
+    #[command(flatten)]
+    pub(crate) name: Named,
+    /// The set of files, as `skcli module saved` names it
+    #[arg(long, value_name = "SET")]
+    pub(crate) set: String,
+    /// The server that has saved it [default: this one]
+    #[arg(long, value_name = "SERVER")]
+    pub(crate) server: Option<String>,
+    /// Restore only this file or directory; may be repeated
+    #[arg(long, value_name = "PATH")]
+    pub(crate) file: Vec<String>,
     #[command(flatten)]
     pub(crate) sure: Sure,
 }

@@ -104,6 +104,7 @@ const READ_ONLY: &[&str] = &[
     "completions",
     "manual",
     "module coverage",
+    "module saved",
     "module exec",
     "package-hook",
 ];

@@ -1,6 +1,6 @@
 //! The output of `skcli protect`.
 
-use api::v1::{CoverageView, GuestView, ServerModuleReply, ServicesView};
+use api::v1::{CoverageView, GuestView, SavedView, ServerModuleReply, ServicesView};
 
 use super::table::table;
 use super::time::{bytes, duration};
@@ -93,6 +93,34 @@ pub(crate) fn coverage(module: &str, view: &CoverageView) -> String {
     format!(
         "{text}\nnot protected: {primary} has these, and {standby} lacks them or has other versions\n{table}\nif the application needs one: skcli module add {module} OPTION\n"
     )
+}
+
+pub(crate) fn saved(module: &str, view: &SavedView) -> String {
+    const FILES_SHOWN_MAX: usize = 3;
+    let rows = view.sets.iter().map(|set| {
+        let shown = &set.files[..set.files.len().min(FILES_SHOWN_MAX)];
+        let more = match set.count.saturating_sub(shown.len() as u64) {
+            0 => String::new(),
+            count => format!(", and {count} more"),
+        };
+        let files = format!("{}{more}", shown.join(", "));
+        vec![
+            set.server.clone(),
+            set.name.clone(),
+            bytes(set.bytes),
+            files,
+        ]
+    });
+    let mut text = match view.sets.is_empty() {
+        true => format!("no such file of {module} is saved\n"),
+        false => format!(
+            "{}\nthe sets are directories in /var/lib/sidekick/replaced; to restore one: skcli module restore-files {module} --server SERVER --set SET\n",
+            table(&["SERVER", "SET", "SIZE", "FILES"], rows.collect())
+        ),
+    };
+    let down = view.unreachable.iter();
+    text.extend(down.map(|server| format!("{server} is down, so its files are not listed\n")));
+    text
 }
 
 /// `None` unless this server is receiving its copy.

@@ -38,6 +38,8 @@ pub(crate) async fn run(
         ModuleVerb::Restart(args) => restart(args, daemon, output).await,
         ModuleVerb::Swap(args) => swap(args, daemon, output).await,
         ModuleVerb::Match(args) => super::protect::match_servers(args, daemon, output).await,
+        ModuleVerb::Saved(args) => super::protect::saved(args, daemon, output).await,
+        ModuleVerb::RestoreFiles(args) => super::protect::restore_files(args, daemon, output).await,
         ModuleVerb::Coverage(args) => super::protect::coverage(args.get(), daemon, output).await,
         ModuleVerb::Add(args) => super::protect::add(args, daemon, output).await,
         ModuleVerb::Exec(args) => super::exec::exec(args, daemon).await,

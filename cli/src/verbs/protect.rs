@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use api::plan::Kind;
 use api::v1::{
     AddPathsRequest, ChangeReply, CoverageRequest, Explained, ListServicesRequest, MatchRequest,
-    ModuleState, ModuleStateRequest, ProtectRequest, Quality, UnprotectRequest,
+    ModuleState, ModuleStateRequest, ProtectRequest, Quality, RestoreFilesRequest, SavedRequest,
+    UnprotectRequest,
 };
 
 use crate::args::cluster::Sure;
-use crate::args::protect::{Add, Match, Protect, Unprotect};
+use crate::args::protect::{Add, Match, Protect, RestoreFiles, Saved, Unprotect};
 use crate::author::author;
 use crate::connection::{DaemonClient, answer};
 use crate::failure::Failure;
@@ -144,6 +145,7 @@ pub(super) async fn match_servers(
     let request = |dry_run| MatchRequest {
         module: module.clone(),
         from: args.from.clone().unwrap_or_default(),
+        files: args.file.clone(),
         dry_run,
         author: author(),
     };
@@ -151,6 +153,47 @@ pub(super) async fn match_servers(
         answer(
             WAIT_S,
             daemon.protection().await?.match_servers(request(dry_run)),
+        )
+        .await
+    })
+    .await
+}
+
+pub(super) async fn saved(
+    args: &Saved,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let module = args.name.get();
+    let request = SavedRequest {
+        module: module.clone(),
+        files: args.file.clone(),
+    };
+    let view = answer(WAIT_S, daemon.protection().await?.list_saved(request)).await?;
+    output.answer(
+        || serde_json::json!(view),
+        || render::protect::saved(&module, &view),
+    )
+}
+
+pub(super) async fn restore_files(
+    args: &RestoreFiles,
+    daemon: &DaemonClient,
+    output: &Output,
+) -> Result<u8, Failure> {
+    let module = args.name.get();
+    let request = |dry_run| RestoreFilesRequest {
+        module: module.clone(),
+        set: args.set.clone(),
+        server: args.server.clone().unwrap_or_default(),
+        files: args.file.clone(),
+        dry_run,
+        author: author(),
+    };
+    change(&module, &args.sure, output, async |dry_run| {
+        answer(
+            WAIT_S,
+            daemon.protection().await?.restore_files(request(dry_run)),
         )
         .await
     })

@@ -16,9 +16,9 @@ use api::rights::{Need, Remote, Right, right_of};
 use api::v1::{
     AddPathsRequest, AdoptRequest, BackupRequest, ConfigureRequest, CreateTokenRequest,
     DiscardDivergedRequest, DrainRequest, ForceRequest, InstallRequest, LeaseRequest, LogRequest,
-    MaintenanceRequest, MatchRequest, ModuleRequest, ProtectRequest, RemoveRequest, SeizeRequest,
-    SetMemberRequest, SetTiebreakerRequest, SwitchCheckersRequest, UnprotectRequest,
-    UnsetTiebreakerRequest, UpgradeRequest, VerifyRequest,
+    MaintenanceRequest, MatchRequest, ModuleRequest, ProtectRequest, RemoveRequest,
+    RestoreFilesRequest, SeizeRequest, SetMemberRequest, SetTiebreakerRequest,
+    SwitchCheckersRequest, UnprotectRequest, UnsetTiebreakerRequest, UpgradeRequest, VerifyRequest,
 };
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -196,6 +196,7 @@ fn signed(right: &Right, message: Bytes, author: String) -> Result<Bytes, Proble
         "Protection/AddPaths" => sign!(AddPathsRequest).encode_to_vec(),
         "Protection/Protect" => sign!(ProtectRequest).encode_to_vec(),
         "Protection/Unprotect" => sign!(UnprotectRequest).encode_to_vec(),
+        "Protection/RestoreFiles" => sign!(RestoreFilesRequest).encode_to_vec(),
         "Protection/MatchServers" => sign!(MatchRequest).encode_to_vec(),
         "Maintenance/SetModule" | "Maintenance/SetServer" => {
             sign!(MaintenanceRequest).encode_to_vec()

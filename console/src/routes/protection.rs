@@ -8,7 +8,7 @@ use crate::outcome::{Outcome, option};
 use crate::problem::Problem;
 use api::v1::{
     AddPathsRequest, CoverageRequest, CoverageView, ListServicesRequest, MatchRequest,
-    ProtectRequest, ServicesView, UnprotectRequest,
+    ProtectRequest, RestoreFilesRequest, SavedRequest, SavedView, ServicesView, UnprotectRequest,
 };
 use axum::Json;
 use axum::extract::Path;
@@ -22,6 +22,8 @@ pub(super) fn routes() -> Routes {
         .routes(routes!(protect))
         .routes(routes!(unprotect))
         .routes(routes!(match_servers))
+        .routes(routes!(saved))
+        .routes(routes!(restore_files))
         .routes(routes!(coverage))
         .routes(routes!(add_paths))
         .routes(routes!(cancel_move))
@@ -172,6 +174,8 @@ async fn cancel_move(change: Change, Path(module): Path<String>) -> Result<Outco
 struct MatchOptions {
     /// The server whose files are copied. The default is the primary.
     from: String,
+    /// With `from`: only these paths are copied.
+    files: Vec<String>,
 }
 
 /// Copies configuration files and aligns accounts; a dry run shows the differences
@@ -186,6 +190,7 @@ async fn match_servers(
     let request = MatchRequest {
         module: module.clone(),
         from: options.from.clone(),
+        files: options.files.clone(),
         dry_run: change.is_dry_run,
         author: change.person.author(),
     };
@@ -204,9 +209,68 @@ async fn match_servers(
         &[
             vec!["module", "match", &module],
             option("--from", &options.from),
+            file_options(&options.files),
         ]
         .concat(),
     ))
+}
+
+fn file_options(files: &[String]) -> Vec<&str> {
+    files.iter().flat_map(|file| ["--file", file]).collect()
+}
+
+/// The files that copies of settings, content and logins have replaced or removed
+#[utoipa::path(get, path = "/api/v1/modules/{module}/saved", security(("bearer" = ["Protection/ListSaved"])),
+    responses((status = 200, body = SavedView)))]
+async fn saved(
+    Change { app, person, .. }: Change,
+    Path(module): Path<String>,
+) -> Result<Json<SavedView>, Problem> {
+    let request = person.request(SavedRequest {
+        module,
+        files: Vec::new(),
+    });
+    answer_within(CHANGE_DEADLINE, app.daemon.protection().list_saved(request))
+        .await
+        .map(Json)
+}
+
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct RestoreFilesOptions {
+    /// The name of the saved set.
+    set: String,
+    /// The server that has saved it. The default is this one.
+    server: String,
+    /// Only these paths are restored. The default is all.
+    files: Vec<String>,
+}
+
+/// Puts saved files back on one server, and saves those that they replace
+#[utoipa::path(post, path = "/api/v1/modules/{module}/restore-files", security(("bearer" = ["Protection/RestoreFiles"])), request_body = RestoreFilesOptions)]
+async fn restore_files(
+    change: Change,
+    Path(module): Path<String>,
+    JsonBody(options): JsonBody<RestoreFilesOptions>,
+) -> Result<Outcome, Problem> {
+    change.require_fresh()?;
+    change.check_epoch(&module)?;
+    let request = change.person.request(RestoreFilesRequest {
+        module: module.clone(),
+        set: options.set.clone(),
+        server: options.server.clone(),
+        files: options.files.clone(),
+        dry_run: change.is_dry_run,
+        author: change.person.author(),
+    });
+    let mut client = change.app.daemon.protection();
+    let reply = answer_within(CHANGE_DEADLINE, client.restore_files(request)).await?;
+    let command = [
+        vec!["module", "restore-files", &module, "--set", &options.set],
+        option("--server", &options.server),
+        file_options(&options.files),
+    ];
+    Ok(Outcome::new(reply, change.is_dry_run, &command.concat()))
 }
 
 /// What a mirror protects, and the files of its primary that the standby lacks

@@ -297,6 +297,10 @@ kinds! {
         each server, after 0 s, next "skcli module restart {module}    # after fixing all those files and copying them back; to keep the present ones: skcli module match {module} --from {member}"
         en "{module} did not start with its newer settings, and runs with earlier ones; {member} has saved the newer ones in {names}"
         fr "{module} n'a pas démarré avec sa nouvelle configuration et tourne avec une précédente ; {member} a sauvegardé la nouvelle dans {names}"
+    SettingsHeld "settings_held" Warning, disproves Standby:
+        each module, after 10 s, next "{command}"
+        en "settings of {module} do not follow to its standby: {detail}"
+        fr "une partie de la configuration de {module} ne suit pas sur son serveur de secours : {detail:en}"
     RolloutStopped "rollout_stopped" Warning, disproves Data:
         each module, after 10 s, next "{command}"
         en "the servers of {module} do not all have the same files: {detail}"

@@ -152,6 +152,8 @@ pub const RIGHTS: &[Right] = &[
     change("Module/SwitchCheckers", ADMINISTRATOR, Remote::Small),
     always("Protection/ListServices", ADMINISTRATOR, Remote::Small),
     always("Protection/Coverage", ADMINISTRATOR, Remote::Small),
+    always("Protection/ListSaved", ADMINISTRATOR, Remote::Small),
+    change("Protection/RestoreFiles", ADMINISTRATOR, Remote::Small),
     change("Protection/CancelMove", ITS_OPERATOR, Remote::Small),
     change("Protection/AddPaths", ADMINISTRATOR, Remote::Small),
     change("Protection/Protect", ADMINISTRATOR, Remote::Small),

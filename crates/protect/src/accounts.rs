@@ -3,18 +3,18 @@
 mod alignment;
 mod renumber;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fmt, fs};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Result;
 use crate::discovery::ListServices;
 use crate::logins::{self, PEOPLE, Privileges};
 use crate::processes::{self, Process};
 use crate::program::{command, query, run};
 use crate::systemd::is_among;
+use crate::{Result, tree};
 pub use alignment::{Alignment, Move};
 pub use renumber::{Renumber, in_acls};
 
@@ -74,6 +74,44 @@ pub struct Account {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Accounts(Vec<Account>);
 
+/// Translates between the names and numbers of many accounts.
+pub(crate) struct Index {
+    names: BTreeMap<(Kind, u32), String>,
+    ids: BTreeMap<(Kind, String), u32>,
+}
+
+impl Index {
+    /// The number as text, if it has no name.
+    pub(crate) fn name(&self, kind: Kind, id: u32) -> String {
+        let name = self.names.get(&(kind, id));
+        name.cloned().unwrap_or_else(|| id.to_string())
+    }
+
+    pub(crate) fn id(&self, kind: Kind, name: &str) -> std::io::Result<u32> {
+        let id = self.ids.get(&(kind, name.to_owned())).copied();
+        id.or_else(|| name.parse().ok())
+            .ok_or_else(|| std::io::Error::other(format!("{kind} {name} does not exist")))
+    }
+}
+
+/// The lines that the name services other than the local files have for `keys`. The C library would read those files again for each key.
+fn look_up(database: &str, keys: Vec<&str>) -> Result<String> {
+    const KEYS_MAX: usize = 2000;
+    let settings = tree::read_settings(Path::new("/etc/nsswitch.conf"), 1 << 20);
+    let mut lines = settings.lines().filter_map(|line| {
+        let (name, services) = line.split('#').next()?.split_once(':')?;
+        (name.trim() == database).then_some(services)
+    });
+    let mut services = Vec::from_iter(lines.next().unwrap_or_default().split_whitespace());
+    services.retain(|word| *word != "files" && !word.contains(['[', ']', '=']));
+    let mut found = String::new();
+    for keys in keys.chunks(KEYS_MAX).filter(|_| !services.is_empty()) {
+        let arguments = ["--service", &services.join(" "), "--", database];
+        found += &query(command("getent", &arguments).args(keys))?;
+    }
+    Ok(found)
+}
+
 impl Accounts {
     /// The local accounts, and those of a directory service that `keys` name or number.
     pub(crate) fn read(keys: impl IntoIterator<Item = String>) -> Result<Accounts> {
@@ -82,15 +120,20 @@ impl Accounts {
             .map(|it| String::from_utf8_lossy(&fs::read(it).unwrap_or_default()).into_owned());
         let mut accounts = Accounts::parse(&local[0], &local[1]);
         if !keys.is_empty() {
-            let users = query(command("getent", &["--", "passwd"]).args(&keys))?;
-            let primary_groups = users.lines().filter_map(|it| it.split(':').nth(3));
-            let groups = query(
-                command("getent", &["--", "group"])
-                    .args(&keys)
-                    .args(primary_groups),
-            )?;
-            for account in Accounts::parse(&users, &groups).0 {
-                if accounts.named(account.kind, &account.name).is_none() {
+            let mut known = accounts.index();
+            let is_unknown = |kind, key: &str| match key.parse() {
+                Ok(id) => !known.names.contains_key(&(kind, id)),
+                Err(_) => known.id(kind, key).is_err(),
+            };
+            let keys = keys.iter().map(String::as_str);
+            let unknown = keys.clone().filter(|key| is_unknown(Kind::User, key));
+            let users = look_up("passwd", unknown.collect())?;
+            let keys = keys.chain(users.lines().filter_map(|it| it.split(':').nth(3)));
+            let unknown = keys.filter(|key| is_unknown(Kind::Group, key));
+            let groups = look_up("group", unknown.collect())?;
+            for account in Accounts::parse(&users, &format!("{}\n{groups}", local[1])).0 {
+                let name = (account.kind, account.name.clone());
+                if known.ids.insert(name, account.id).is_none() {
                     accounts.0.push(Account {
                         is_local: false,
                         ..account
@@ -101,7 +144,7 @@ impl Accounts {
         Ok(accounts)
     }
 
-    fn parse(users: &str, groups: &str) -> Accounts {
+    pub(crate) fn parse(users: &str, groups: &str) -> Accounts {
         let [users, groups] = [users, groups].map(|text| {
             Vec::from_iter(
                 text.lines()
@@ -109,18 +152,22 @@ impl Accounts {
                     .filter(|it| it.len() >= 4),
             )
         });
+        let names = BTreeMap::from_iter(groups.iter().rev().map(|group| (group[2], group[0])));
+        let mut memberships = BTreeMap::<_, Vec<_>>::new();
+        for group in &groups {
+            for member in group[3].split(',') {
+                memberships.entry(member).or_default().push(group[0]);
+            }
+        }
         let account = |kind, fields: &[&str]| {
             let [name, home, shell] =
                 [0, 5, 6].map(|at| fields.get(at).copied().unwrap_or_default().to_owned());
-            let primary = groups.iter().find(|it| it[2] == fields[3]);
-            let others = groups
-                .iter()
-                .filter(|it| it[3].split(',').any(|member| member == name));
-            let groups = primary
+            let groups = names
+                .get(fields[3])
                 .into_iter()
-                .chain(others)
+                .chain(memberships.get(fields[0]).into_iter().flatten())
                 .filter(|_| kind == Kind::User)
-                .map(|it| it[0].to_owned())
+                .map(|group| (*group).to_owned())
                 .collect();
             Some(Account {
                 kind,
@@ -140,6 +187,19 @@ impl Accounts {
                 .chain(groups.iter().filter_map(|it| account(Kind::Group, it)))
                 .collect(),
         )
+    }
+
+    /// Of several accounts with one name or number, the first counts, as in the C library.
+    pub(crate) fn index(&self) -> Index {
+        let all = self.0.iter().rev();
+        let names = all
+            .clone()
+            .map(|one| ((one.kind, one.id), one.name.clone()));
+        let ids = all.map(|one| ((one.kind, one.name.clone()), one.id));
+        Index {
+            names: names.collect(),
+            ids: ids.collect(),
+        }
     }
 
     /// Marks the accounts of the processes that keep running when `units` stop. An unprotected service without connections may be restarted.
@@ -172,6 +232,21 @@ impl Accounts {
                 }
             }
         }
+    }
+
+    /// The names of the accounts that come from a directory service.
+    pub(crate) fn foreign_names(&self, kind: Kind) -> BTreeSet<&str> {
+        let foreign = self
+            .0
+            .iter()
+            .filter(|one| one.kind == kind && !one.is_local);
+        foreign.map(|one| one.name.as_str()).collect()
+    }
+
+    /// The numbers that are in use.
+    pub(crate) fn ids(&self, kind: Kind) -> BTreeSet<u32> {
+        let of_kind = self.0.iter().filter(|one| one.kind == kind);
+        of_kind.map(|one| one.id).collect()
     }
 
     /// The account with this name.

@@ -1,4 +1,4 @@
-//! What a running application needs besides its data. The primary compares its result with that of the standby. Changes nothing.
+//! What a running application needs besides its data. The primary compares its result with that of the standby.
 
 mod opened;
 
@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Accounts, Kind};
 use crate::coverage::{Addition, Coverage, is_content, is_outgoing_mail};
-use crate::files::Snapshot;
+use crate::fallback::starts::{self, Known};
+use crate::files::{Listing, Local, Standing};
 use crate::guard::Guard;
 use crate::logins::unprotected_homes;
 use crate::systemd::is_among;
@@ -48,12 +49,20 @@ pub struct Audited {
     pub reverted: Option<PathBuf>,
     /// A unit keeps changes in memory.
     pub unsaved: Option<mosquitto::Unsaved>,
+    /// The digest of the settings and their records. `None` from release 0.4.
+    #[serde(default)]
+    pub standing: Option<Standing>,
+    /// The settings with which the application has started.
+    #[serde(default)]
+    pub starts: Known,
 }
 
 impl Audit {
     pub(crate) fn run(mut self, root: &Path) -> Result<Audited> {
         let (coverage, accounts) = (&self.coverage, Accounts::read([])?);
-        let settings = Snapshot::read_with_references(&coverage.matching, &accounts)?;
+        let listing =
+            Listing::of_settings(&Local(root), &self.module, &coverage.matching, &[].into())?;
+        let settings = &listing.snapshot;
         self.opened
             .retain(|it| !settings.files.contains_key(it) && !is_outgoing_mail(it) && it.is_file());
         let opened = Opened::read(self.opened, &accounts, &self.key)?;
@@ -117,7 +126,9 @@ impl Audit {
             unsaved: mosquitto::unsaved(running.iter().filter(|it| is_among(&it.unit, &units))),
             unprotected,
             opened,
-            reverted: fallback::reverted(root, &self.module, &settings)?,
+            reverted: fallback::reverted(root, &self.module, settings)?,
+            standing: Some(listing.standing(&coverage.matching)),
+            starts: starts::observe(root, &self.module, &coverage.matching, settings)?,
             settings: settings.digest(&self.key),
         })
     }

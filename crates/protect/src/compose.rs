@@ -14,6 +14,7 @@ mod resources;
 pub(crate) mod sidecar;
 mod sources;
 pub mod standby;
+pub(crate) mod starts;
 pub(crate) mod storage;
 pub mod verdict;
 

@@ -1,22 +1,22 @@
 //! The last settings with which an application has started. A running application stays healthy with a faulty edit until it reads it,
 //! so that edit reaches the standby too. Without this, neither server could start it.
 
+pub mod starts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use module::Matching;
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
-use crate::accounts::Accounts;
 use crate::error::{Context as _, Result};
-use crate::files::{Snapshot, Update};
-use crate::guard::Guard;
+use crate::files::{Choice, Listing, Local, Scope, Set, Snapshot, Update};
 use crate::standby::Adjust;
-use crate::systemd::Systemd;
+use starts::Digest;
 
-/// Settings count as working once the application has run with them for this long.
+/// An edit follows once the application has stayed healthy with it for this long.
 pub const TRIAL: Duration = Duration::from_secs(60);
 const SETTINGS: &str = "started-settings.json";
 const REVERSAL: &str = "reverted-settings.json";
@@ -35,6 +35,16 @@ struct Reversal {
     saved_in: PathBuf,
     /// When each reverted file was written; `None` if it was removed. Empty until all are done.
     changed_unix_ms: BTreeMap<PathBuf, Option<i64>>,
+    /// Until the application has started with the earlier settings, this revert is only a trial.
+    #[serde(default)]
+    trial: Option<Trial>,
+}
+
+/// What a failed trial restores.
+#[derive(Serialize, Deserialize)]
+struct Trial {
+    newer: Snapshot,
+    former: Option<Box<Reversal>>,
 }
 
 pub(crate) fn file(root: &Path, module: &str, name: &str) -> StateFile {
@@ -50,15 +60,43 @@ fn stored(root: &Path, module: &str) -> Result<Option<Fallback>> {
     file.read_json().at("read", file.path())
 }
 
-fn current(matching: &Matching) -> Result<Snapshot> {
-    Snapshot::read_with_references(matching, &Accounts::read([])?)
+/// Includes the files of `other`, which the present settings may not name.
+fn current(
+    root: &Path,
+    module: &str,
+    matching: &Matching,
+    other: Option<&Snapshot>,
+) -> Result<Snapshot> {
+    let further = other.into_iter().flat_map(|other| other.files.keys());
+    Ok(Listing::of_settings(&Local(root), module, matching, &further.cloned().collect())?.snapshot)
 }
 
-fn changed(settings: &Snapshot, path: &Path) -> Option<i64> {
-    settings
-        .files
-        .contains_key(path)
-        .then(|| settings.changed_unix_ms(path))
+fn reversal(root: &Path, module: &str) -> Result<Option<Reversal>> {
+    let file = file(root, module, REVERSAL);
+    file.read_json().at("read", file.path())
+}
+
+fn set_reversal(root: &Path, module: &str, reversal: Option<&Reversal>) -> Result<()> {
+    let file = file(root, module, REVERSAL);
+    match reversal {
+        Some(reversal) => file.write_json(reversal),
+        None => file.remove(),
+    }
+    .at("write", file.path())
+}
+
+impl Reversal {
+    /// The reverted files that nobody has written since.
+    fn untouched<'a>(&'a self, settings: &'a Snapshot) -> impl Iterator<Item = &'a PathBuf> {
+        let all = self.changed_unix_ms.iter();
+        all.filter(|(path, time)| settings.changed_unix_ms(path) == **time)
+            .map(|(path, _)| path)
+    }
+}
+
+/// Whether a [`ConcludeTrial`] may be due. It reads only the daemon's own directory.
+pub fn has_reversal(root: &Path, module: &str) -> bool {
+    file(root, module, REVERSAL).path().exists()
 }
 
 /// Ends the alert about a [`Revert`] of this module.
@@ -67,133 +105,145 @@ pub struct EndReversal(pub String);
 
 impl EndReversal {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
-        crate::tree::remove(file(root, &self.0, REVERSAL).path())
+        set_reversal(root, &self.0, None)
     }
 }
 
 /// Where the newer settings are saved, until each file that a [`Revert`] has changed is written again.
 pub(crate) fn reverted(root: &Path, module: &str, settings: &Snapshot) -> Result<Option<PathBuf>> {
-    let file = file(root, module, REVERSAL);
-    let reversal = file.read_json::<Reversal>().at("read", file.path())?;
-    Ok(reversal
-        .filter(|it| {
-            it.changed_unix_ms.is_empty()
-                || it
-                    .changed_unix_ms
-                    .iter()
-                    .any(|(path, at)| changed(settings, path) == *at)
-        })
-        .map(|it| it.saved_in))
+    let lasting = reversal(root, module)?.filter(|reversal| {
+        reversal.changed_unix_ms.is_empty() || reversal.untouched(settings).next().is_some()
+    });
+    Ok(lasting.map(|reversal| reversal.saved_in))
 }
 
-/// Returns the current settings if all running services have started with them, and otherwise the stored ones.
+/// Returns the stored settings.
 #[derive(Serialize, Deserialize)]
 pub struct FindFallback {
     /// The module.
     pub module: String,
-    /// Its files.
-    pub matching: Matching,
 }
 
 impl FindFallback {
     pub(crate) fn run(self, root: &Path) -> Result<Option<Fallback>> {
-        let units = Systemd::of(root).show(&Guard::new(root, &self.module).units())?;
-        let uptime = Duration::try_from(rustix::time::clock_gettime(
-            rustix::time::ClockId::Monotonic,
-        ))
-        .unwrap_or_default();
-        let services = units.iter().filter(|it| it.is_service() && it.is_active());
-        let ages = BTreeSet::from_iter(services.map(|it| {
-            uptime.saturating_sub(Duration::from_micros(
-                it.number("ActiveEnterTimestampMonotonic"),
-            ))
-        }));
-        let (snapshot, tops) = (current(&self.matching)?, self.matching.files);
-        let changed_at = UNIX_EPOCH
-            + Duration::from_millis(snapshot.last_change_unix_ms(&tops).try_into().unwrap_or(0));
-        // Until its host name's drop-in is renewed, a unit starts with its former commands.
-        let drop_ins = units
-            .iter()
-            .flat_map(|it| it.list(&["DropInPaths"]))
-            .filter(|it| it.ends_with(crate::host_name::DROP_IN));
-        let changed_at = drop_ins
-            .filter_map(|it| std::fs::metadata(it).ok()?.modified().ok())
-            .fold(changed_at, Ord::max);
-        let proven = TRIAL..=changed_at.elapsed().unwrap_or_default();
-        let by_containers = crate::compose::storage::have_proven(root, &self.module, &snapshot)?;
-        if by_containers.unwrap_or(!ages.is_empty()) && ages.iter().all(|it| proven.contains(it)) {
-            return Ok(Some(Fallback { tops, snapshot }));
-        }
         stored(root, &self.module)
     }
 }
 
-/// Stores settings for [`Revert`].
+/// Stores what another server knows about the starts of a module.
 #[derive(Serialize, Deserialize)]
 pub struct StoreFallback {
     /// The module.
     pub module: String,
-    /// The settings.
-    pub fallback: Fallback,
+    /// The settings for [`Revert`]. `None` keeps the stored ones.
+    pub fallback: Option<Fallback>,
+    /// The sets that have started, and that no server may therefore revert.
+    #[serde(default)]
+    pub started: Vec<Digest>,
 }
 
 impl StoreFallback {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
-        let settings = file(root, &self.module, SETTINGS);
-        settings
-            .write_json(&self.fallback)
-            .at("write", settings.path())
+        starts::learn(root, &self.module, &self.started, self.fallback.as_ref())
     }
 }
 
-/// Saves the current settings, and restores the stored ones. Returns the update that undoes this; `None` if there is nothing to restore.
+fn apply(root: &Path, module: &str, update: Update, backup: PathBuf) -> Result<()> {
+    let adjust = Adjust {
+        module: module.to_owned(),
+        update,
+        backup,
+        ..Adjust::default()
+    };
+    adjust.run(root)
+}
+
+/// Saves the present settings, and puts the stored ones in their place until [`ConcludeTrial`]. Returns whether anything has changed.
 #[derive(Serialize, Deserialize)]
 pub struct Revert {
     /// The module.
     pub module: String,
     /// Its files.
     pub matching: Matching,
+    /// The set that has failed. Nothing changes if an operator has edited it meanwhile.
+    pub failed: Digest,
     /// As in [`Adjust`].
     pub backup: PathBuf,
 }
 
 impl Revert {
-    pub(crate) fn run(self, root: &Path) -> Result<Option<Update>> {
-        let Some(Fallback { tops, snapshot }) = stored(root, &self.module)? else {
-            return Ok(None);
+    pub(crate) fn run(self, root: &Path) -> Result<bool> {
+        let (module, matching) = (&self.module, &self.matching);
+        let Some(Fallback { tops, snapshot }) = stored(root, module)? else {
+            return Ok(false);
         };
-        let (newer, dropped) = (current(&self.matching)?, &tops - &self.matching.files);
-        let earlier = snapshot.without(&(&self.matching.ignored | &dropped));
-        let update = earlier.update_for(&newer, &tops);
-        if update.paths().next().is_none() {
-            return Ok(None);
+        if starts::digest(&current(root, module, matching, None)?) != self.failed {
+            return Ok(false);
         }
-        let (file, saved_in) = (file(root, &self.module, REVERSAL), root.join(&self.backup));
-        // The alert comes first, so that a crash leaves no reverted settings without it.
-        let announce = |changed_unix_ms| {
-            file.write_json(&Reversal {
-                saved_in: saved_in.clone(),
-                changed_unix_ms,
-            })
-            .at("write", file.path())
+        let scope = Scope {
+            skipped: &matching.ignored | &(&tops - &matching.files),
+            tops,
         };
-        announce(BTreeMap::new())?;
-        let paths = Vec::from_iter(update.paths().cloned());
-        Adjust {
-            module: self.module,
-            update,
-            backup: self.backup,
-            ..Adjust::default()
+        let newer = current(root, module, matching, Some(&snapshot))?;
+        let earlier = snapshot.completed(&newer, &scope.skipped);
+        let update = earlier.update_for(&newer, &scope, &Choice::All);
+        let paths = Vec::from_iter(update.notable_paths().into_iter().cloned());
+        if paths.is_empty() {
+            return Ok(false);
         }
-        .run(root)?;
-        let reverted = current(&self.matching)?;
-        announce(
-            paths
-                .iter()
-                .map(|it| (it.clone(), changed(&reverted, it)))
-                .collect(),
-        )?;
-        Ok(Some(newer.update_for(&reverted, &tops)))
+        // The record comes first, so that a crash leaves no reverted settings without it.
+        let mut reversal = Reversal {
+            saved_in: update.saved_in(root, module, &self.backup),
+            changed_unix_ms: BTreeMap::new(),
+            trial: Some(Trial {
+                newer,
+                former: reversal(root, module)?.map(Box::new),
+            }),
+        };
+        set_reversal(root, module, Some(&reversal))?;
+        apply(root, module, update, self.backup)?;
+        let reverted = current(root, module, matching, Some(&earlier))?;
+        let times = paths.iter().map(|path| reverted.changed_unix_ms(path));
+        reversal.changed_unix_ms = paths.iter().cloned().zip(times).collect();
+        set_reversal(root, module, Some(&reversal))?;
+        Ok(true)
+    }
+}
+
+/// Keeps the earlier settings of a [`Revert`], or restores the newer ones. Does nothing unless a trial is open.
+#[derive(Serialize, Deserialize)]
+pub struct ConcludeTrial {
+    /// The module.
+    pub module: String,
+    /// Its files.
+    pub matching: Matching,
+    /// The application has started with the earlier settings.
+    pub has_worked: bool,
+    /// As in [`Adjust`].
+    pub backup: PathBuf,
+}
+
+impl ConcludeTrial {
+    pub(crate) fn run(self, root: &Path) -> Result<()> {
+        let module = &self.module;
+        let Some(mut reversal) = reversal(root, module)? else {
+            return Ok(());
+        };
+        let Some(Trial { newer, former }) = reversal.trial.take() else {
+            return Ok(());
+        };
+        if self.has_worked {
+            return set_reversal(root, module, Some(&reversal));
+        }
+        let present = current(root, module, &self.matching, Some(&newer))?;
+        let choice = match reversal.changed_unix_ms.is_empty() {
+            true => Choice::All,
+            false => Choice::Paths(reversal.untouched(&present).cloned().collect()),
+        };
+        let scope = Scope::of(Set::Settings, &self.matching);
+        let update = newer.update_for(&present, &scope, &choice);
+        apply(root, module, update, self.backup)?;
+        set_reversal(root, module, former.as_deref())
     }
 }
 

@@ -1,18 +1,16 @@
 //! What one server of a farm has of the files that follow its source, and how it loads new settings.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use module::Matching;
 use mountinfo::Mount;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::Accounts;
 use crate::application::Application;
 use crate::error::{Context as _, Result};
-use crate::files::Snapshot;
-use crate::files::content::{self, ListContent};
+use crate::fallback::starts::{self, Known};
+use crate::files::{CopyTask as _, ListContent, Listing, Local, Standing};
 use crate::guard::Guard;
 use crate::systemd::{Systemd, Unit, is_among};
 use crate::{certbot, coverage, fallback, paths, processes, tree};
@@ -22,7 +20,7 @@ const LOADED: &str = "loaded-settings.json";
 /// The digest of each file of the settings.
 pub type Digests = BTreeMap<PathBuf, u64>;
 
-/// Reads the state of this server. Changes nothing.
+/// Reads the state of this server.
 #[derive(Serialize, Deserialize)]
 pub struct ObserveFarm {
     /// The module.
@@ -40,16 +38,14 @@ pub struct FarmFiles {
     pub settings: Digests,
     /// They are those of the last [`MarkLoaded`].
     pub is_loaded: bool,
-    /// The files that were changed on this server since then.
-    pub edited: BTreeSet<PathBuf>,
     /// Where the newer settings are saved, while the application runs with earlier ones.
     pub reverted: Option<PathBuf>,
-    /// The digest of all content.
-    pub content: [u8; 32],
-    /// The mount points in the content.
-    pub volumes: BTreeSet<PathBuf>,
-    /// Those that the source had at the last copy to this server.
-    pub source_volumes: BTreeSet<PathBuf>,
+    /// The digest of the settings and their records.
+    pub settings_standing: Standing,
+    /// The same of the content.
+    pub content_standing: Standing,
+    /// The settings with which the application has started.
+    pub starts: Known,
     /// The directories of content that the settings name, and the module does not.
     pub unlisted: BTreeSet<PathBuf>,
     /// The certificates of the settings that certbot renews here with an HTTP challenge.
@@ -87,7 +83,8 @@ pub(crate) fn content_of<'a>(
 impl ObserveFarm {
     pub(crate) fn run(self, root: &Path) -> Result<FarmFiles> {
         let (matching, mounts) = (&self.matching, tree::mounts()?);
-        let snapshot = Snapshot::read_with_references(matching, &Accounts::read([])?)?;
+        let listing = Listing::of_settings(&Local(root), &self.module, matching, &[].into())?;
+        let snapshot = &listing.snapshot;
         let digests = snapshot
             .files
             .iter()
@@ -95,16 +92,6 @@ impl ObserveFarm {
         let settings = Digests::from_iter(digests);
         let mark = fallback::file(root, &self.module, LOADED);
         let loaded: Option<Digests> = mark.read_json().at("read", mark.path())?;
-        let marked_unix_ms = mark.path().metadata().map_or(i64::MAX, |it| {
-            it.ctime() * 1000 + it.ctime_nsec() / 1_000_000
-        });
-        let is_edited = |(path, digest): &(&PathBuf, &u64)| match loaded
-            .as_ref()
-            .and_then(|it| it.get(*path))
-        {
-            Some(before) => before != *digest,
-            None => snapshot.changed_unix_ms(path) > marked_unix_ms,
-        };
         let decided = || {
             matching
                 .ignored
@@ -113,18 +100,16 @@ impl ObserveFarm {
                 .chain(&matching.required)
         };
         let mentions = snapshot.mentions();
-        let listing = ListContent(matching.clone()).run(root)?;
+        let content = ListContent {
+            module: self.module.clone(),
+            matching: matching.clone(),
+        };
         Ok(FarmFiles {
             is_loaded: loaded.as_ref() == Some(&settings),
-            edited: settings
-                .iter()
-                .filter(is_edited)
-                .map(|it| it.0.clone())
-                .collect(),
-            reverted: fallback::reverted(root, &self.module, &snapshot)?,
-            content: listing.digest(&self.key),
-            volumes: content::volumes(&listing),
-            source_volumes: content::source_volumes(root, &self.module)?,
+            reverted: fallback::reverted(root, &self.module, snapshot)?,
+            settings_standing: listing.standing(matching),
+            content_standing: content.run_on(&Local(root))?.standing(matching),
+            starts: starts::observe(root, &self.module, matching, snapshot)?,
             renewed_over_http: certbot::renewed_over_http(mentions.iter().map(|it| it.0.as_path())),
             unlisted: mentions
                 .iter()

@@ -1,55 +1,56 @@
-//! Configuration files and small programs, which stay plain files on both servers. Their content may be secret, so nothing here is `Debug`.
+//! The one way in which plain files are copied between servers: settings, the content of farms, account files and the fallback.
+//! Their content may be secret, so no type that holds it is `Debug`.
+//!
+//! Each server lists its files and its `ledger`. From those, `decision` computes an [`Update`], `transfer` sends its data, and
+//! `transaction` applies it. What it replaces goes to [`saved`].
 
-pub mod content;
+mod content;
+mod data;
+mod decision;
+mod entry;
+mod host;
+mod ledger;
 mod logs;
 mod references;
+pub mod saved;
+mod stage;
+mod step;
+mod transaction;
+mod transfer;
 mod update;
+mod xattrs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
-use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use module::Matching;
-use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::{Accounts, Kind, Names};
-use crate::error::{Context as _, Error, Result};
+use crate::accounts::{Accounts, Index, Names};
+use crate::error::{Error, Result};
+use crate::task::Task;
 use crate::{guard, paths, tree};
+pub use content::{ListContent, Listing};
+pub use decision::{Choice, Comparison, Damage, Held, Party};
+use entry::Content;
+pub use entry::Entry;
+pub(crate) use host::Local;
+pub use host::{Host, MountPoints, Space};
+pub use ledger::{Agree, Past, Scope, Set, Standing};
 pub(crate) use references::GENERATED;
+pub use transaction::{Apply, BeginTransaction, Recover, interrupted};
+pub use transfer::{Batch, ReadData, Servers, Side, WriteData};
 pub use update::Update;
 
 const BYTES_MAX: u64 = 8 << 20;
 const ENTRIES_MAX: usize = 2000;
 
-/// A file, symbolic link or directory. Owners are names, because their numbers may differ between the servers.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Entry {
-    content: Content,
-    user: String,
-    group: String,
-    mode: u32,
-    /// The SELinux label. It is copied with the file, but not compared.
-    label: Option<String>,
-    modified_unix_s: i64,
-    /// The last change of content or attributes.
-    changed_unix_ms: i64,
-}
-
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-enum Content {
-    /// In base64.
-    File(String),
-    Link(PathBuf),
-    Directory,
-    /// A file of [`content`], without its data.
-    Listed {
-        bytes: u64,
-        modified: std::time::Duration,
-    },
+/// A task that touches its server only through [`Host`] and the paths that it is given.
+pub trait CopyTask: Task<Output: Send> + Send {
+    /// Does the work.
+    fn run_on(self, host: &impl Host) -> Result<Self::Output>;
 }
 
 /// The files of `<match>` on one server.
@@ -57,70 +58,30 @@ enum Content {
 pub struct Snapshot {
     /// Files and links.
     pub files: BTreeMap<PathBuf, Entry>,
-    /// They are created where they are missing, but not compared.
+    /// Those outside the [`Scope`] are created where they are missing, but not compared.
     directories: BTreeMap<PathBuf, Entry>,
 }
 
-impl Entry {
-    fn read(path: &Path, metadata: &Metadata, accounts: &Accounts) -> Result<Entry> {
-        let content = if metadata.is_dir() {
-            Content::Directory
-        } else if metadata.is_symlink() {
-            Content::Link(fs::read_link(path).at("read", path)?)
-        } else {
-            let mut bytes = Vec::new();
-            tree::open(path, OFlags::NONBLOCK)
-                .and_then(|it| it.take(BYTES_MAX).read_to_end(&mut bytes))
-                .at("read", path)?;
-            Content::File(BASE64_STANDARD.encode(bytes))
-        };
-        Ok(Entry::with(content, path, metadata, accounts))
-    }
+/// The names of the files that have several, by device and inode.
+#[derive(Default)]
+struct HardLinks(BTreeMap<(u64, u64), BTreeSet<PathBuf>>);
 
-    fn with(content: Content, path: &Path, metadata: &Metadata, accounts: &Accounts) -> Entry {
-        let name = |kind, id| {
-            accounts
-                .numbered(kind, id)
-                .map_or_else(|| id.to_string(), |it| it.name.clone())
-        };
-        Entry {
-            content,
-            user: name(Kind::User, metadata.uid()),
-            group: name(Kind::Group, metadata.gid()),
-            mode: metadata.mode() & 0o7777,
-            label: crate::selinux::label_of(path),
-            modified_unix_s: metadata.mtime(),
-            changed_unix_ms: metadata.ctime().saturating_mul(1000)
-                + metadata.ctime_nsec() / 1_000_000,
+impl HardLinks {
+    fn note(&mut self, path: &Path, metadata: &Metadata) {
+        if metadata.is_file() && metadata.nlink() > 1 {
+            let names = self.0.entry((metadata.dev(), metadata.ino())).or_default();
+            names.insert(path.to_owned());
         }
     }
 
-    /// The content of a file, or the target of a link.
-    pub fn bytes(&self) -> Vec<u8> {
-        match &self.content {
-            Content::File(text) => BASE64_STANDARD.decode(text).unwrap_or_default(),
-            Content::Link(target) => format!("link to {}", target.display()).into_bytes(),
-            Content::Directory => Vec::new(),
-            Content::Listed { bytes, modified } => {
-                format!("{bytes} {}", modified.as_nanos()).into_bytes()
+    fn mark(self, snapshot: &mut Snapshot) {
+        for names in self.0.values() {
+            for name in names.iter().skip(1) {
+                if let Some(entry) = snapshot.files.get_mut(name) {
+                    entry.link_of = names.first().cloned();
+                }
             }
         }
-    }
-
-    /// Owner, group and mode.
-    pub fn attributes(&self) -> String {
-        format!("{}:{} {:04o}", self.user, self.group, self.mode)
-    }
-
-    /// Without `key`, a reader of the digest could guess a password in the file.
-    pub(crate) fn digest(&self, key: &[u8; 32]) -> u64 {
-        let mut digest = [0; 8];
-        blake3::Hasher::new_keyed(key)
-            .update(self.attributes().as_bytes())
-            .update(&self.bytes())
-            .finalize_xof()
-            .fill(&mut digest);
-        u64::from_le_bytes(digest)
     }
 }
 
@@ -136,6 +97,37 @@ pub(crate) fn is_clutter(path: &Path) -> bool {
             .any(|it| name.contains(it))
 }
 
+/// Finishes an interrupted transaction of `module`, so that a reader sees no half of a set.
+pub(crate) fn settle(host: &impl Host, module: &str) -> Result<()> {
+    transaction::Workspace::open_existing(host, module).map(drop)
+}
+
+impl Listing {
+    /// The settings of a module. `further` are the files of another server, which its settings may name while those here do not yet.
+    pub(crate) fn of_settings(
+        host: &impl Host,
+        module: &str,
+        matching: &Matching,
+        further: &BTreeSet<PathBuf>,
+    ) -> Result<Listing> {
+        let _lock = transaction::Workspace::open_existing(host, module)?;
+        let scope = Scope::of(Set::Settings, matching);
+        let mut extended = matching.clone();
+        let unlisted = further.iter().filter(|path| !scope.has(path));
+        extended.files.extend(unlisted.cloned());
+        let accounts = host.accounts(matching.accounts.clone())?;
+        Ok(Listing {
+            snapshot: Snapshot::read_with_references(&extended, &accounts)?,
+            past: Past::read(host, module, Set::Settings, &scope)?,
+        })
+    }
+
+    pub(crate) fn standing(&self, matching: &Matching) -> Standing {
+        let scope = Scope::of(self.past.set, matching);
+        self.past.standing(&scope, &self.snapshot)
+    }
+}
+
 impl Snapshot {
     /// Reads the files of `matching`, and the files outside `/usr` to which links of root among them lead, such as certificates.
     pub(crate) fn read(matching: &Matching, accounts: &Accounts) -> Result<Snapshot> {
@@ -144,11 +136,12 @@ impl Snapshot {
             0,
             Vec::from_iter(matching.files.iter().cloned()),
         );
+        let (accounts, mut links) = (accounts.index(), HardLinks::default());
         let skip = |path: &Path| {
             is_clutter(path) || tree::is_below(path, &matching.ignored) || !Matching::may_copy(path)
         };
         while let Some(top) = tops.pop() {
-            snapshot.add_directory(tree::parent(&top), accounts)?;
+            snapshot.add_parents(tree::parent(&top), &accounts)?;
             tree::walk(&top, skip, |path, metadata| {
                 if snapshot.files.contains_key(path)
                     || !(metadata.is_file() || metadata.is_dir() || metadata.is_symlink())
@@ -169,7 +162,7 @@ impl Snapshot {
                         "replicate that directory instead, or leave a part of it out",
                     ));
                 }
-                let entry = Entry::read(path, metadata, accounts)?;
+                let entry = Entry::read(path, metadata, &accounts)?;
                 if let Content::Link(target) = &entry.content {
                     let target = paths::resolve(tree::parent(path), target);
                     tops.extend(
@@ -180,24 +173,41 @@ impl Snapshot {
                         .then_some(target),
                     );
                 }
-                let list = if metadata.is_dir() {
-                    &mut snapshot.directories
-                } else {
-                    &mut snapshot.files
-                };
-                list.insert(path.to_owned(), entry);
+                snapshot.insert(path, entry);
+                links.note(path, metadata);
                 Ok(())
             })?;
         }
+        links.mark(&mut snapshot);
         Ok(snapshot)
     }
 
+    fn insert(&mut self, path: &Path, entry: Entry) {
+        let list = match entry.is_directory() {
+            true => &mut self.directories,
+            false => &mut self.files,
+        };
+        list.insert(path.to_owned(), entry);
+    }
+
+    /// The file, link or directory at `path`.
+    pub fn entry(&self, path: &Path) -> Option<&Entry> {
+        self.files.get(path).or_else(|| self.directories.get(path))
+    }
+
+    /// The entries that are compared.
+    fn entries<'a>(&'a self, scope: &Scope) -> impl Iterator<Item = (&'a PathBuf, &'a Entry)> {
+        let directories = self.directories.iter().filter(|(path, _)| scope.has(path));
+        self.files.iter().chain(directories)
+    }
+
     /// Adds a directory and its parents, without their content.
-    pub(crate) fn add_directory(&mut self, directory: &Path, accounts: &Accounts) -> Result<()> {
+    pub(crate) fn add_parents(&mut self, directory: &Path, accounts: &Index) -> Result<()> {
         for path in directory.ancestors() {
-            if let Some(metadata) = fs::metadata(path).ok().filter(Metadata::is_dir) {
-                self.directories
-                    .insert(path.to_owned(), Entry::read(path, &metadata, accounts)?);
+            if !self.directories.contains_key(path)
+                && let Some(metadata) = fs::metadata(path).ok().filter(Metadata::is_dir)
+            {
+                self.insert(path, Entry::read(path, &metadata, accounts)?);
             }
         }
         Ok(())
@@ -222,64 +232,38 @@ impl Snapshot {
         digest.finalize().into()
     }
 
-    /// When a file was last changed, or removed from one of the `tops` in `/etc`. Elsewhere, logs change directories too.
-    pub(crate) fn last_change_unix_ms(&self, tops: &BTreeSet<PathBuf>) -> i64 {
-        let directories = self
-            .directories
-            .iter()
-            .filter(|it| it.0.starts_with("/etc") && tree::is_below(it.0, tops));
-        directories
-            .chain(&self.files)
-            .map(|it| it.1.changed_unix_ms)
-            .max()
-            .unwrap_or(0)
+    /// When `path` was last changed, by the clock of its server.
+    pub fn changed_unix_ms(&self, path: &Path) -> Option<i64> {
+        self.entry(path).map(|entry| entry.changed_unix_ms)
     }
 
-    /// Leaves out everything below `tops`.
-    pub(crate) fn without(mut self, tops: &BTreeSet<PathBuf>) -> Snapshot {
-        self.files.retain(|path, _| !tree::is_below(path, tops));
-        self.directories
-            .retain(|path, _| !tree::is_below(path, tops));
-        self
-    }
-
-    /// The accounts that own something in it.
+    /// The accounts that own something in it, or that an ACL names.
     pub fn owners(&self) -> Names {
         let entries = self.files.values().chain(self.directories.values());
-        entries
-            .flat_map(|it| {
-                [
-                    (Kind::User, it.user.clone()),
-                    (Kind::Group, it.group.clone()),
-                ]
-            })
-            .collect()
+        entries.flat_map(Entry::accounts).collect()
     }
 
-    /// What makes `target` equal to this snapshot. Files outside `tops` are never removed.
-    pub fn update_for(&self, target: &Snapshot, tops: &BTreeSet<PathBuf>) -> Update {
-        let mut written = self.clone();
-        written.files.retain(|path, new| {
-            target.files.get(path).is_none_or(|old| {
-                old.content != new.content || old.attributes() != new.attributes()
-            })
+    /// What makes `present`, which was read on this server, equal to this snapshot within `scope`. It changes no record.
+    pub(crate) fn update_for(&self, present: &Snapshot, scope: &Scope, choice: &Choice) -> Update {
+        let [source, target] = [self, present].map(|snapshot| Party {
+            member: 0,
+            snapshot,
+            past: None,
         });
-        let removed = target
-            .files
-            .keys()
-            .filter(|it| !self.files.contains_key(*it) && tree::is_below(it, tops));
-        Update {
-            written,
-            removed: removed.cloned().collect(),
-        }
+        Comparison::new(scope, source, target, choice).update
     }
 
-    /// When `path` was last changed. For a missing file, that is the time of its directory.
-    pub fn changed_unix_ms(&self, path: &Path) -> i64 {
-        let entry = self
-            .files
-            .get(path)
-            .or_else(|| self.directories.get(tree::parent(path)));
-        entry.map_or(0, |it| it.changed_unix_ms)
+    /// Gives the entries of release 0.4 the extended attributes of `present`, and leaves out everything below `tops`.
+    pub(crate) fn completed(mut self, present: &Snapshot, tops: &BTreeSet<PathBuf>) -> Snapshot {
+        for entries in [&mut self.files, &mut self.directories] {
+            entries.retain(|path, _| !tree::is_below(path, tops));
+            for (path, entry) in entries.iter_mut().filter(|(_, old)| old.xattrs.is_none()) {
+                entry.xattrs = present.entry(path).and_then(|now| now.xattrs.clone());
+            }
+        }
+        self
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,4 @@
-//! What a server has of `<match>`. These tasks change nothing.
+//! What a server has of `<match>`. These tasks change none of its files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Account, Accounts, Kind, Names};
 use crate::discovery::left_behind;
-use crate::files::Snapshot;
+use crate::fallback::starts::{self, Known};
+use crate::files::{Listing, Local, Past, Snapshot};
 use crate::guard::Guard;
 use crate::logins::Privileges;
 use crate::packages::Manager;
@@ -30,6 +31,12 @@ pub struct Inspect {
     /// Further names and numbers to look up in a directory service, which lists no accounts.
     #[serde(default)]
     pub lookups: BTreeSet<String>,
+    /// The module whose records are read; empty if no settings are compared.
+    #[serde(default)]
+    pub module: String,
+    /// The files of the other server. Its settings may name them, while those here do not yet.
+    #[serde(default)]
+    pub further_files: BTreeSet<PathBuf>,
 }
 
 /// The result of [`Inspect`].
@@ -44,6 +51,12 @@ pub struct Inventory {
     pub privileges: Privileges,
     /// Its packages and programs.
     pub software: Software,
+    /// Its records. `None` from release 0.4, and without a module.
+    #[serde(default)]
+    pub past: Option<Past>,
+    /// The settings with which the application has started.
+    #[serde(default)]
+    pub starts: Known,
 }
 
 /// What an operator has to install.
@@ -97,16 +110,26 @@ impl Inspect {
             .chain(&self.lookups);
         let mut accounts = Accounts::read(names.cloned())?;
         accounts.mark_used(root, &processes::all(), &self.units);
-        let mut snapshot = Snapshot::read_with_references(&self.matching, &accounts)?;
+        let (module, matching) = (&self.module, &self.matching);
+        let Listing { mut snapshot, past } =
+            Listing::of_settings(&Local(root), module, matching, &self.further_files)?;
+        // With further files, these are not the settings that a start would read.
+        let starts = match self.further_files.is_empty() {
+            true => starts::observe(root, module, matching, &snapshot)?,
+            false => Known::default(),
+        };
         snapshot.add_log_directories(
             &self.matching,
             &Vec::from_iter(self.directories.iter().cloned()),
             &accounts,
         )?;
+        let index = accounts.index();
         self.directories
             .iter()
-            .try_for_each(|it| snapshot.add_directory(it, &accounts))?;
+            .try_for_each(|it| snapshot.add_parents(it, &index))?;
         Ok(Inventory {
+            past: (!module.is_empty()).then_some(past),
+            starts,
             privileges: Privileges::read(),
             software: Software::read(&self.matching)?,
             accounts,

@@ -3,6 +3,7 @@
 mod apply;
 mod homes;
 mod plan;
+mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,9 +15,12 @@ use store::StateFile;
 use crate::error::{Context as _, Result};
 use crate::tree;
 pub use apply::ChangeLogins;
+pub(crate) use apply::lock;
 pub(crate) use homes::unprotected_homes;
 pub use plan::{LoginPlan, Occasion};
 
+/// In place of a module's name for the transactions of account files, which several modules may share. No module can have it.
+pub(crate) const WORKSPACE: &str = "+logins";
 /// The numbers that useradd(8) gives to people.
 pub(crate) const PEOPLE: std::ops::RangeInclusive<u32> = 1000..=60_000;
 /// Their members can become root or read its secrets, as can those of the groups in sudoers(5).
@@ -62,6 +66,9 @@ pub struct Logins {
     group_ids: BTreeMap<String, u32>,
     privileges: Privileges,
     ledger: Ledger,
+    /// The users about whom the account files contradict each other.
+    #[serde(default)]
+    contradicted: BTreeSet<String>,
 }
 
 /// Reads them. Changes nothing.
@@ -70,11 +77,15 @@ pub struct ReadLogins;
 
 impl ReadLogins {
     pub(crate) fn run(self, root: &Path) -> Result<Logins> {
+        crate::files::settle(&crate::files::Local(root), WORKSPACE)?;
         let read =
             |path| Ok(String::from_utf8_lossy(&fs::read(path).at("read", path)?).into_owned());
         let [users, groups, shadow]: [Result<String>; 3] =
             ["/etc/passwd", "/etc/group", "/etc/shadow"].map(read);
-        let (mut logins, mounts) = (Logins::parse(&users?, &groups?, &shadow?), tree::mounts()?);
+        let (users, groups, shadow) = (users?, groups?, shadow?);
+        let (mut logins, mounts) = (Logins::parse(&users, &groups, &shadow), tree::mounts()?);
+        let group_shadow = tree::read_settings(Path::new("/etc/gshadow"), u64::MAX);
+        logins.contradicted = contradicted(&users, &groups, &shadow, &group_shadow);
         for person in logins.people.values_mut() {
             let home = Path::new(&person.login.home);
             person.has_home = crate::paths::is_on_local_disk(home, &mounts) && home.is_dir();
@@ -87,13 +98,34 @@ impl ReadLogins {
     }
 }
 
+/// The lines of an account file that have at least `count` fields, by name.
+fn rows(text: &str, count: usize) -> BTreeMap<&str, Vec<&str>> {
+    let rows = text.lines().map(|line| Vec::from_iter(line.split(':')));
+    let complete = rows.filter(|fields| fields.len() >= count);
+    complete.map(|fields| (fields[0], fields)).collect()
+}
+
+/// The users that one file has and another lacks, or whose group is missing, as after a truncation or a partial restore.
+fn contradicted(users: &str, groups: &str, shadow: &str, group_shadow: &str) -> BTreeSet<String> {
+    let (users, groups, shadow) = (rows(users, 7), rows(groups, 4), rows(shadow, 8));
+    let group_ids = BTreeSet::from_iter(groups.values().map(|fields| fields[2]));
+    let incomplete = users.values().filter(|fields| {
+        fields[1] == "x" && !shadow.contains_key(fields[0]) || !group_ids.contains(fields[3])
+    });
+    let orphaned = shadow.keys().filter(|name| !users.contains_key(*name));
+    let lost_groups = rows(group_shadow, 4).into_values();
+    let lost_groups = lost_groups.filter(|fields| !groups.contains_key(fields[0]));
+    incomplete
+        .map(|fields| fields[0])
+        .chain(orphaned.copied())
+        .chain(lost_groups.flat_map(|fields| fields[3].split(',')))
+        .map(str::to_owned)
+        .collect()
+}
+
 impl Logins {
     fn parse(users: &str, groups: &str, shadow: &str) -> Logins {
-        let [users, groups, shadow] =
-            [(users, 7), (groups, 4), (shadow, 8)].map(|(text, count)| {
-                let rows = text.lines().map(|it| Vec::from_iter(it.split(':')));
-                BTreeMap::from_iter(rows.filter(|it| it.len() >= count).map(|it| (it[0], it)))
-            });
+        let (users, groups, shadow) = (rows(users, 7), rows(groups, 4), rows(shadow, 8));
         let names = BTreeMap::from_iter(groups.values().map(|it| (it[2], it[0])));
         let person = |fields: &Vec<&str>| {
             let secret = shadow.get(fields[0]);

@@ -3,7 +3,7 @@
 use std::os::fd::{AsFd, AsRawFd as _};
 use std::path::Path;
 
-use rustix::fs::{XattrFlags, fsetxattr, getxattr};
+use rustix::fs::{XattrFlags, getxattr, lsetxattr};
 
 const ATTRIBUTE: &str = "security.selinux";
 const MODE_FILE: &str = "/sys/fs/selinux/enforce";
@@ -48,10 +48,10 @@ pub fn type_of(file: impl AsFd) -> Option<String> {
 }
 
 /// The policy of this server may lack the type. The file then keeps its inherited label.
-pub(crate) fn try_set(file: impl AsFd, label: &str) {
+pub(crate) fn try_set(path: &Path, label: &str) {
     if is_enabled() {
-        let _ = fsetxattr(
-            file,
+        let _ = lsetxattr(
+            path,
             ATTRIBUTE,
             format!("{label}\0").as_bytes(),
             XattrFlags::empty(),

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::{self, Account, Accounts, Renumber};
+use crate::accounts::{self, Account, Renumber};
 use crate::application::Application;
 use crate::error::{Context as _, Error, Result};
-use crate::files::Update;
+use crate::fallback::starts::{self, Digest};
+use crate::files::{Apply, CopyTask as _, Local, Update};
 use crate::guard::Guard;
 use crate::program::{command, run};
 use crate::systemd::{Systemd, Unit, is_among};
@@ -208,6 +209,9 @@ pub struct Adjust {
     pub backup: PathBuf,
     /// The units to enable, so that they start at boot after `skcli unprotect`.
     pub enabled: Vec<String>,
+    /// The sets of settings with which the application has started on the other server.
+    #[serde(default)]
+    pub started: Vec<Digest>,
 }
 
 impl Adjust {
@@ -217,8 +221,13 @@ impl Adjust {
         self.accounts
             .iter()
             .try_for_each(|it| accounts::ensure(root, it))?;
-        let accounts = Accounts::read(self.update.written.owners().into_iter().map(|it| it.1))?;
-        self.update.apply(&root.join(&self.backup), &accounts)?;
+        starts::learn(root, &self.module, &self.started, None)?;
+        let apply = Apply {
+            module: self.module.clone(),
+            update: self.update.clone(),
+            backup: self.backup,
+        };
+        apply.run_on(&Local(root))?;
         if self
             .update
             .paths()

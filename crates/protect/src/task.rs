@@ -3,7 +3,7 @@
 //! Requests and responses are JSON. Servers of different releases exchange them, so a new field needs a default.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,12 +21,14 @@ use crate::compose::observation::{
 use crate::compose::standby::{Needs, PrepareStandby, Prepared};
 use crate::databases::{Existing, FindExisting};
 use crate::discovery::{AwaitStart, Discover, ListServices, ListUnits, Measure, Service};
-use crate::fallback::{EndReversal, Fallback, FindFallback, Revert, StoreFallback};
+use crate::fallback::starts::{JudgeStart, Start};
+use crate::fallback::{ConcludeTrial, EndReversal, Fallback, FindFallback, Revert, StoreFallback};
 use crate::farm::{FarmFiles, MarkLoaded, ObserveFarm, Reload};
-use crate::files::content::{
-    BeginCopy, CopyPlan, ListContent, MarkShared, Part, ReadContent, WriteContent,
+use crate::files::saved::{ListSaved, RestoreSaved, Saved};
+use crate::files::{
+    Agree, Apply, Batch, BeginTransaction, CopyTask, ListContent, Listing, Local, ReadData,
+    Recover, WriteData,
 };
-use crate::files::{Snapshot, Update};
 use crate::guard::Release;
 use crate::guest::adoption::{AdoptGuest, ConvertGuest, ReleaseGuest};
 use crate::guest::layout::{Layout, PlanGuest};
@@ -42,7 +44,7 @@ use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
 use crate::{Error, Result};
 
 /// The largest request or response.
-pub const BYTES_MAX: usize = 16 << 20;
+pub const BYTES_MAX: usize = 64 << 20;
 
 /// A request with the type of its response.
 pub trait Task {
@@ -57,6 +59,15 @@ pub trait Task {
         serde_json::from_slice(response).map_err(unreadable)?
     }
 }
+
+/// Gives a [`CopyTask`] the method that the other tasks have themselves.
+trait RunsLocally: CopyTask + Sized {
+    fn run(self, root: &Path) -> Result<Self::Output> {
+        self.run_on(&Local(root))
+    }
+}
+
+impl<T: CopyTask> RunsLocally for T {}
 
 macro_rules! tasks {
     ($($task:ident -> $output:ty,)*) => {
@@ -95,7 +106,9 @@ tasks! {
     FindFallback -> Option<Fallback>,
     StoreFallback -> (),
     EndReversal -> (),
-    Revert -> Option<Update>,
+    JudgeStart -> Start,
+    Revert -> bool,
+    ConcludeTrial -> (),
     ReadLogins -> Logins,
     ChangeLogins -> BTreeMap<String, String>,
     SetHostName -> Vec<String>,
@@ -108,11 +121,15 @@ tasks! {
     ObserveFarm -> FarmFiles,
     Reload -> bool,
     MarkLoaded -> (),
-    MarkShared -> (),
-    ListContent -> Snapshot,
-    BeginCopy -> CopyPlan,
-    ReadContent -> Vec<Part>,
-    WriteContent -> (),
+    ListContent -> Listing,
+    Agree -> (),
+    BeginTransaction -> u64,
+    ReadData -> Batch,
+    WriteData -> (),
+    Apply -> (),
+    Recover -> (),
+    ListSaved -> Vec<Saved>,
+    RestoreSaved -> Vec<PathBuf>,
     ListGuests -> Vec<GuestSummary>,
     PlanGuest -> Layout,
     CheckHost -> Vec<String>,

@@ -8,7 +8,7 @@ mod guest;
 pub(crate) mod tunnel;
 pub(crate) mod units;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,6 +75,8 @@ pub(crate) struct Workloads {
     all: Vec<Arc<dyn Workload>>,
     stop_timeout: Duration,
     fallback: Option<Fallback>,
+    /// The root directory of the daemon, and the module.
+    place: Option<(PathBuf, String)>,
     /// The command that shows their output.
     pub(crate) log_command: Option<String>,
 }
@@ -112,6 +114,7 @@ impl Workloads {
             all,
             stop_timeout,
             fallback,
+            place: Some((root.to_owned(), module.to_owned())),
             log_command,
         }
     }
@@ -152,21 +155,14 @@ impl Workloads {
     }
 
     pub(crate) async fn start(&self) -> Result<Vec<String>, String> {
-        let Some(fallback) = &self.fallback else {
-            return self.start_each().await;
-        };
-        let is_reverted = fallback.begin_start().await;
-        let mut started = self.start_each().await;
-        if started.is_err() && !is_reverted && fallback.revert().await {
-            join_all(Vec::from_iter(self.all.iter().map(|it| it.reset()))).await;
-            // The first error is about the settings that the operator knows.
-            started = self.start_each().await.or(started);
+        // The application must not read half of a set of copied files.
+        if let Some((root, module)) = &self.place {
+            crate::shell::task::recover_copies(root, Some(module)).await;
         }
-        match started {
-            Ok(_) => fallback.note_started(),
-            Err(_) => _ = fallback.undo().await,
+        match &self.fallback {
+            Some(fallback) => Box::pin(fallback.start(self)).await,
+            None => self.start_each().await,
         }
-        started
     }
 
     async fn start_each(&self) -> Result<Vec<String>, String> {
@@ -186,11 +182,6 @@ impl Workloads {
         }
     }
 
-    /// A rule restarts the application, so the next start may need other settings.
-    pub(crate) fn note_failure(&self) {
-        self.fallback.iter().for_each(Fallback::note_failure);
-    }
-
     /// Stops everything, and kills what is left after `limit` or `stoptimeout`.
     pub(crate) async fn stop(&self, limit: Option<Duration>) -> Result<(), String> {
         self.fence(Fence::Revoke);
@@ -198,6 +189,9 @@ impl Workloads {
         let stopped = timeout(limit, self.stop_each()).await;
         let killed = self.kill(KILL_DEADLINE).await;
         self.reset().await;
+        if let Some(fallback) = &self.fallback {
+            fallback.conclude(false).await;
+        }
         killed.map_err(|it| it.to_string())?;
         stopped.map_err(|_| format!("the units did not stop within {limit:?}, and were killed"))
     }

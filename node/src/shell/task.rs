@@ -4,10 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use protect::files::Recover;
 use protect::task::Task;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::sync::Semaphore;
+
+use super::blocking::blocking;
 
 /// Renumbering an account reads all local disks.
 const DEADLINE: Duration = Duration::from_secs(3600);
@@ -61,9 +64,21 @@ fn respond(
 
 /// A new directory for the files that a task replaces, relative to the root directory of its daemon.
 pub(crate) fn backup_directory() -> PathBuf {
-    format!(
-        "var/lib/sidekick/replaced/{}",
-        chrono::Utc::now().format("%Y%m%dT%H%M%S%.3fZ")
-    )
-    .into()
+    protect::files::saved::directory_at(chrono::Utc::now())
+}
+
+/// Completes or reverses the copies of files that a crash has interrupted: those of `module`, or all.
+pub(crate) async fn recover_copies(root: &Path, module: Option<&str>) {
+    let directory = root.to_owned();
+    let mut modules = blocking(move || protect::files::interrupted(&directory)).await;
+    modules.retain(|name| module.is_none_or(|wanted| wanted == name));
+    for module in modules {
+        let recover = Recover {
+            module: module.clone(),
+            abandoned: None,
+        };
+        if let Err(why) = run_attached(root, recover).await {
+            tracing::warn!(module, why, "could not finish an interrupted copy of files");
+        }
+    }
 }

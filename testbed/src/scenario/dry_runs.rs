@@ -195,6 +195,12 @@ fn cases(arena: &Arena, fresh: &Fresh) -> anyhow::Result<Vec<Case>> {
             ToAPlan,
         ),
         case("module match", "s1", &["unknown"], ToTheRefusal),
+        case(
+            "module restore-files",
+            "s1",
+            &[MODULE, "--set", "unknown"],
+            ToTheRefusal,
+        ),
         case("module drill", "s2", &of(MODULE), ToAPlan),
         case("module drill", "s1", &of(IDLE), ToTheRefusal),
         case("module resync", "s2", &of(MODULE), ToAPlan),

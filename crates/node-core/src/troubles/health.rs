@@ -329,6 +329,11 @@ impl<'a> Assessment<'a> {
         if let Some(names) = listed(audit.unnamed_units.clone()) {
             self.raise(Kind::HostNameLost, Some(primary), &[("names", &names)]);
         }
+        if let Some(held) = &audit.held {
+            let detail = held.result.as_ref().map_or("", |result| &result.detail);
+            let fields = [("detail", detail), ("command", &held.next)];
+            self.raise(Kind::SettingsHeld, Some(primary), &fields);
+        }
         if let Some(saved) = &audit.reverted {
             self.raise(Kind::SettingsReverted, Some(primary), &[("names", saved)]);
         }

@@ -8,12 +8,10 @@ use std::path::{Path, PathBuf};
 use module::{Matching, shell_words};
 
 use super::container::{Container, Mount, is_id, items};
-use super::record::{Record, by_name, now_unix_s};
+use super::record::{Record, by_name};
 use super::{Stack, layer, sources};
 use crate::coverage::{self, Addition, Coverage};
 use crate::discovery::is_shared;
-use crate::fallback::TRIAL;
-use crate::files::Snapshot;
 use crate::{Error, Result, paths, tree};
 
 /// Containers read these to use or to monitor their server.
@@ -54,7 +52,7 @@ fn in_container(path: &Path) -> PathBuf {
     Path::new(IN_CONTAINER).join(path.strip_prefix("/").unwrap_or(path))
 }
 
-fn real(path: &Path) -> PathBuf {
+pub(super) fn real(path: &Path) -> PathBuf {
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }
 
@@ -328,33 +326,6 @@ pub(super) fn unprotected(
             ),
         )
     }))
-}
-
-/// Whether each running container of `module` has worked since the last change of the `files` that it mounts. `None` if none runs.
-pub(crate) fn have_proven(root: &Path, module: &str, files: &Snapshot) -> Result<Option<bool>> {
-    let Some((engine, ids)) = super::ContainerGuard::new(root, module)
-        .members()
-        .filter(|it| super::Client(it.0).is_running())
-    else {
-        return Ok(None);
-    };
-    let has_proven = |container: &Container| {
-        let (sources, started) = (
-            Vec::from_iter(container.mounts().iter().map(|it| real(&it.source))),
-            container.started_unix_s(),
-        );
-        let mut mounted = files.files.keys().filter(|it| tree::is_below(it, &sources));
-        mounted.all(|it| {
-            files.changed_unix_ms(it) / 1000 <= started
-                && now_unix_s().abs_diff(started) >= TRIAL.as_secs()
-        })
-    };
-    let all = super::Client(engine).containers(None)?;
-    Ok(all
-        .iter()
-        .filter(|it| it.is_active() && ids.iter().any(|id| id == it.id()))
-        .map(has_proven)
-        .min())
 }
 
 /// The mirror would wait for one of the `others` that can write to these directories. One that reads them would keep the mount of a past role.

@@ -30,6 +30,7 @@ impl Snapshot {
             .iter()
             .filter_map(|it| Some(accounts.named(Kind::User, it)?.id));
         let (users, mounts) = (BTreeSet::from_iter(users), tree::mounts()?);
+        let index = accounts.index();
         let mut named = BTreeSet::from_iter(self.mentions().into_iter().map(|it| it.0));
         named.retain(|it| {
             paths::is_expendable(it)
@@ -47,7 +48,7 @@ impl Snapshot {
             let is_decided = !path.starts_with(LOGS)
                 && tree::is_below(path, matching.ignored.iter().chain(decided));
             if !is_decided && tree::open(directory, OFlags::PATH | OFlags::DIRECTORY).is_ok() {
-                self.add_directory(directory, accounts)?;
+                self.add_parents(directory, &index)?;
             }
         }
         let (mut pending, mut count) = (VecDeque::from([PathBuf::from(LOGS)]), 0);
@@ -59,7 +60,7 @@ impl Snapshot {
                     && let Some(directory) = path.symlink_metadata().ok().filter(|it| it.is_dir())
                 {
                     if users.contains(&directory.uid()) {
-                        self.add_directory(&path, accounts)?;
+                        self.add_parents(&path, &index)?;
                     }
                     count += 1;
                     pending.push_back(path);

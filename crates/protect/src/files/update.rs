@@ -1,219 +1,127 @@
-//! Writes the files of the other server, after saving those that they replace.
+//! A set of changes to the files of one server.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, fchown};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 
-use super::{Content, Entry, Snapshot};
-use crate::accounts::{Accounts, Kind};
+use super::entry::Content;
+use super::ledger::Agreement;
+use super::saved::SavedSet;
+use super::{Entry, Snapshot};
+use crate::accounts::Accounts;
 use crate::error::{Context as _, Result};
-use crate::tree;
 
-const TEMPORARY: &str = ".sidekick-new";
-
-/// The changes that make the files of a server equal to those of another.
-#[derive(Default, Serialize, Deserialize)]
+/// The changes that make the files of a server equal to those of another. They are applied whole or not at all.
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Update {
-    /// The files that are new or differ.
+    /// The files that are new or differ, and the directories to create where they are missing.
     pub written: Snapshot,
     /// The files that the other server does not have.
     pub removed: Vec<PathBuf>,
+    /// The directories that are new or differ. `None` removes one, unless it still has local files.
+    #[serde(default)]
+    pub(super) directories: BTreeMap<PathBuf, Option<Entry>>,
+    /// The stamp that each path had when it was compared; `None` if it was missing or a directory.
+    #[serde(default)]
+    pub(super) expected: BTreeMap<PathBuf, Option<u64>>,
+    /// It replaces only versions that the source has superseded. Other saved files are kept longer.
+    #[serde(default)]
+    pub(super) is_routine: bool,
+    /// Recorded together with the changes.
+    #[serde(default)]
+    pub(super) agreement: Option<Agreement>,
+    /// The transaction that has received the data of its content.
+    #[serde(default)]
+    pub(super) transaction: Option<u64>,
 }
 
 impl Update {
-    /// The files that it changes.
-    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        self.written.files.keys().chain(&self.removed)
-    }
-
-    /// Saves the old files below `backup`, and then replaces each one atomically.
-    pub(crate) fn apply(&self, backup: &Path, accounts: &Accounts) -> Result<()> {
-        for path in self.paths() {
-            if let Some(old) = tree::unless_missing(fs::symlink_metadata(path)).at("read", path)? {
-                let saved = place_for_saving(backup, path)?;
-                write(&saved, &Entry::read(path, &old, accounts)?, accounts).at("write", &saved)?;
+    pub(super) fn set(&mut self, path: &Path, old: Option<&Entry>, new: Option<&Entry>) {
+        let (path, old_file) = (path.to_owned(), old.filter(|entry| !entry.is_directory()));
+        self.expected
+            .insert(path.clone(), old_file.map(|entry| entry.stamp));
+        match new.cloned() {
+            Some(entry) if entry.is_directory() => {
+                self.written.directories.insert(path.clone(), entry.clone());
+                self.directories.insert(path, Some(entry));
             }
-        }
-        for path in &self.removed {
-            let removed = tree::open(tree::parent(path), OFlags::DIRECTORY).and_then(|parent| {
-                rustix::fs::unlinkat(&parent, tree::name(path), AtFlags::empty())?;
-                parent.sync_all()
-            });
-            tree::unless_missing(removed).at("remove", path)?;
-        }
-        let missing = self
-            .written
-            .directories
-            .iter()
-            .filter(|(path, _)| matches!(path.try_exists(), Ok(false)));
-        missing
-            .chain(&self.written.files)
-            .try_for_each(|(path, entry)| write(path, entry, accounts).at("write", path))
-    }
-}
-
-/// The name of `path` below `backup`, whose directory exists.
-pub(super) fn place_for_saving(backup: &Path, path: &Path) -> Result<PathBuf> {
-    let saved = backup.join(path.strip_prefix("/").unwrap_or(path));
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(tree::parent(&saved))
-        .at("create", backup)?;
-    let parent = tree::parent(&saved).canonicalize().at("resolve", backup)?;
-    Ok(parent.join(tree::name(path)))
-}
-
-fn owners(entry: &Entry, accounts: &Accounts) -> io::Result<(u32, u32)> {
-    let id = |kind, name: &str| {
-        let id = accounts
-            .named(kind, name)
-            .map(|it| it.id)
-            .or_else(|| name.parse().ok());
-        id.ok_or_else(|| io::Error::other(format!("{kind} {name} does not exist")))
-    };
-    Ok((id(Kind::User, &entry.user)?, id(Kind::Group, &entry.group)?))
-}
-
-/// Sets owners, mode and label.
-pub(super) fn set_attributes(file: &File, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
-    let (user, group) = owners(entry, accounts)?;
-    fchown(file, Some(user), Some(group))?;
-    file.set_permissions(fs::Permissions::from_mode(entry.mode))?;
-    if let Some(label) = &entry.label {
-        crate::selinux::try_set(file, label);
-    }
-    Ok(())
-}
-
-pub(super) fn write(path: &Path, entry: &Entry, accounts: &Accounts) -> io::Result<()> {
-    let (user, group) = owners(entry, accounts)?;
-    let parent = tree::open(tree::parent(path), OFlags::DIRECTORY)?;
-    // An interrupted run may have left it. If it cannot be removed, creating it fails.
-    let _ = rustix::fs::unlinkat(&parent, TEMPORARY, AtFlags::empty())
-        .or_else(|_| rustix::fs::unlinkat(&parent, TEMPORARY, AtFlags::REMOVEDIR));
-    let open = |flags| {
-        rustix::fs::openat(
-            &parent,
-            TEMPORARY,
-            flags | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-            Mode::RUSR,
-        )
-        .map(File::from)
-    };
-    let finish = |file: File| {
-        set_attributes(&file, entry, accounts)?;
-        file.set_modified(
-            UNIX_EPOCH + Duration::from_secs(entry.modified_unix_s.try_into().unwrap_or(0)),
-        )?;
-        file.sync_all()
-    };
-    match &entry.content {
-        Content::Link(target) => {
-            rustix::fs::symlinkat(target, &parent, TEMPORARY)?;
-            rustix::fs::chownat(
-                &parent,
-                TEMPORARY,
-                Some(Uid::from_raw(user)),
-                Some(Gid::from_raw(group)),
-                AtFlags::SYMLINK_NOFOLLOW,
-            )?;
-        }
-        Content::Directory => {
-            rustix::fs::mkdirat(&parent, TEMPORARY, Mode::RWXU)?;
-            finish(open(OFlags::DIRECTORY)?)?;
-        }
-        Content::Listed { .. } => return Err(io::Error::other("its data is missing")),
-        Content::File(_) => {
-            let mut file = open(OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY)?;
-            file.write_all(&entry.bytes())?;
-            finish(file)?;
-        }
-    }
-    rustix::fs::renameat(&parent, TEMPORARY, &parent, tree::name(path))?;
-    parent.sync_all()
-}
-
-#[cfg(test)]
-mod tests {
-    use module::Matching;
-
-    use super::*;
-
-    /// One directory that plays both servers in turn.
-    struct Site(tempfile::TempDir);
-
-    impl Site {
-        fn after(&self, script: &str) -> Snapshot {
-            assert!(
-                std::process::Command::new("sh")
-                    .args(["-ec", script])
-                    .current_dir(self.0.path())
-                    .status()
-                    .unwrap()
-                    .success(),
-                "{script}"
-            );
-            let matching = Matching {
-                files: [self.0.path().join("etc")].into(),
-                ..Matching::default()
-            };
-            Snapshot::read(&matching, &Accounts::default()).unwrap()
-        }
-
-        fn copy(&self, source: &Snapshot, target: &Snapshot) -> Result<usize> {
-            let update = source.update_for(target, &[self.0.path().join("etc")].into());
-            update
-                .apply(&self.0.path().join("saved"), &Accounts::default())
-                .map(|()| update.paths().count())
+            Some(entry) => _ = self.written.files.insert(path, entry),
+            None if old_file.is_some() => self.removed.push(path),
+            None => _ = self.directories.insert(path, None),
         }
     }
 
-    #[test]
-    fn the_target_becomes_equal_and_its_own_files_are_saved() {
-        let site = Site(tempfile::tempdir().unwrap());
-        let source = site.after("mkdir -p etc/keys etc/conf.d; chmod 700 etc/keys; echo k >etc/keys/a; echo new >etc/main; touch etc/mode etc/main~; ln -s main etc/link");
-        let target = site.after("rm -r etc/keys etc/conf.d etc/link etc/main~; echo old >etc/main; echo own >etc/extra; chmod 400 etc/mode");
-        assert_eq!(site.copy(&source, &target), Ok(5));
-        let now = site.after("grep -q new etc/link; test -d etc/conf.d; test $(stat -c %a etc/keys) = 700; test $(stat -c %a saved) = 700
-            grep -q old saved/$PWD/etc/main; grep -q own saved/$PWD/etc/extra");
-        assert_eq!(site.copy(&source, &now), Ok(0));
+    /// Each path with its new entry; `None` for a removal.
+    pub(super) fn changes(&self) -> BTreeMap<&PathBuf, Option<&Entry>> {
+        let removed = self.removed.iter().map(|path| (path, None));
+        let directories = self.directories.iter();
+        let directories = directories.map(|(path, entry)| (path, entry.as_ref()));
+        let files = self.written.files.iter();
+        let files = files.map(|(path, entry)| (path, Some(entry)));
+        removed.chain(directories).chain(files).collect()
     }
 
-    #[test]
-    fn a_link_that_appears_meanwhile_is_not_followed() {
-        let site = Site(tempfile::tempdir().unwrap());
-        let source = site.after("mkdir -p etc/conf.d other; touch etc/conf.d/a");
-        let target = site.after("rm -r etc/conf.d");
-        site.after("ln -s ../other etc/conf.d");
-        assert!(site.copy(&source, &target).is_err());
-        site.after("rmdir other");
+    /// Whether it changes neither a compared path nor a record.
+    pub fn is_empty(&self) -> bool {
+        self.paths().next().is_none() && self.agreement.as_ref().is_none_or(Agreement::is_empty)
     }
 
-    #[test]
-    fn a_digest_depends_on_key_content_and_mode() {
-        let site = Site(tempfile::tempdir().unwrap());
-        let digest = |script, key| {
-            site.after(script)
-                .files
-                .values()
-                .next()
-                .unwrap()
-                .digest(&[key; 32])
-        };
-        let first = digest("echo a >etc", 1);
-        assert_eq!(first, digest("touch -d 2001-01-01 etc", 1));
-        for other in [
-            digest(":", 2),
-            digest("echo b >etc", 1),
-            digest("echo a >etc; chmod 400 etc", 1),
-        ] {
-            assert_ne!(first, other);
+    /// All paths that it changes.
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        let files = self.written.files.keys().chain(&self.removed);
+        files.chain(self.directories.keys())
+    }
+
+    /// The paths that a plan names: the files, and the new or changed directories that have no such path below them.
+    pub fn notable_paths(&self) -> Vec<&PathBuf> {
+        let mut changes = self.changes();
+        changes.retain(|path, entry| entry.is_some() || !self.directories.contains_key(*path));
+        let paths = Vec::from_iter(changes.into_keys());
+        let next = paths.iter().skip(1).map(Some).chain([None]);
+        let leaves = paths.iter().zip(next).filter(|(path, next)| {
+            !self.directories.contains_key(**path)
+                || !next.is_some_and(|next| next.starts_with(path))
+        });
+        leaves.map(|(path, _)| *path).collect()
+    }
+
+    /// The files whose data must be sent first. The most recent ones come first, because they are the most likely to change again.
+    pub(super) fn listed_files(&self) -> Vec<(&PathBuf, &Entry)> {
+        let mut files = Vec::from_iter(self.written.files.iter().filter(|(_, entry)| {
+            matches!(entry.content, Content::Listed { .. }) && entry.link_of.is_none()
+        }));
+        files.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.changed_unix_ms));
+        files
+    }
+
+    /// The directory in which an [`Apply`](super::Apply) with these arguments saves the replaced files.
+    pub(crate) fn saved_in(&self, root: &Path, module: &str, backup: &Path) -> PathBuf {
+        SavedSet::new(backup, module, self.is_routine).directory(root)
+    }
+
+    /// Lets it replace files that have changed since the comparison, as a renumbering of their owners does.
+    pub fn accept_later_changes(&mut self) {
+        self.expected.clear();
+    }
+
+    /// Replaces the content of these files of this server, and keeps their attributes.
+    pub(crate) fn of_contents(
+        files: impl IntoIterator<Item = (PathBuf, Vec<u8>)>,
+        accounts: &Accounts,
+    ) -> Result<Update> {
+        let (mut update, accounts) = (Update::default(), accounts.index());
+        for (path, bytes) in files {
+            let path = path.canonicalize().at("resolve", &path)?;
+            let metadata = path.metadata().at("read", &path)?;
+            let content = Content::File(BASE64_STANDARD.encode(bytes));
+            let mut entry = Entry::with(content, &path, &metadata, &accounts)?;
+            // Caches such as nscd notice a change by this time.
+            entry.modified_unix_s = chrono::Utc::now().timestamp();
+            update.set(&path, Some(&entry), Some(&entry));
         }
+        update.is_routine = true;
+        Ok(update)
     }
 }

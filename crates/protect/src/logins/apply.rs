@@ -1,28 +1,41 @@
-//! Changes logins with the tools of the system, which lock the files. It can be repeated after an interruption.
+//! Changes logins by replacing the account files together, under the lock that the tools of the system take too.
 
-use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{OpenOptionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use rustix::fs::{FlockOperation, Mode, OFlags};
 use serde::{Deserialize, Serialize};
 
-use super::{Logins, PEOPLE, Person, ReadLogins, record};
+use super::tables::{Table, Tables};
+use super::{Person, ReadLogins, WORKSPACE, record};
 use crate::accounts::{Accounts, Kind};
-use crate::error::{Context as _, Error, Result};
-use crate::program::{command, run};
+use crate::error::{Context as _, Result};
+use crate::files::{Apply, CopyTask as _, Local, Update, saved};
 use crate::{paths, standby, tree};
 
-/// The options of chage(1) for `Login::aging`.
-const AGING: [&str; 6] = [
-    "--lastday",
-    "--mindays",
-    "--maxdays",
-    "--warndays",
-    "--inactive",
-    "--expiredate",
-];
-/// A pipe takes this much without a reader.
-const LINE_BYTES_MAX: usize = 4096;
+/// That of lckpwdf(3), which also waits this long.
+const LOCK: &str = "/etc/.pwd.lock";
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(15);
+const FILES: [&str; 4] = ["/etc/passwd", "/etc/shadow", "/etc/group", "/etc/gshadow"];
+
+/// Keeps useradd(8), passwd(1) and their relatives from changing the account files, until it is dropped.
+pub(crate) fn lock() -> Result<File> {
+    let mut options = File::options();
+    let options = options.write(true).create(true).truncate(false).mode(0o600);
+    let (file, began) = (options.open(LOCK).at("open", LOCK)?, Instant::now());
+    loop {
+        match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Err(_) if began.elapsed() < LOCK_WAIT_MAX => {
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            locked => return locked.map(|()| file).at("lock", LOCK),
+        }
+    }
+}
 
 /// Returns the logins that could not be changed, each with the reason.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -52,127 +65,96 @@ impl ChangeLogins {
             .partition(|it| self.people[*it].is_some())
     }
 
-    pub(crate) fn run(self, root: &Path) -> Result<BTreeMap<String, String>> {
+    pub(crate) fn run(mut self, root: &Path) -> Result<BTreeMap<String, String>> {
         standby::require_machine(root)?;
-        let (before, mut failures) = (ReadLogins.run(root)?, BTreeMap::new());
-        // Removals come first, because a renamed user needs the number of the former name.
-        let (copied, removed) = self.names();
-        for name in removed.into_iter().chain(copied) {
-            if let Err(error) = self.change(root, name, &before) {
-                failures.insert(name.clone(), error.why);
-            }
-        }
+        let failures = match self.people.is_empty() {
+            true => BTreeMap::new(),
+            false => self.change(root)?,
+        };
         record(root, self.entries)?;
         Ok(failures)
     }
 
-    fn change(&self, root: &Path, name: &str, before: &Logins) -> Result<()> {
-        let existing = before
-            .people
-            .get(name)
-            .filter(|_| before.ledger.contains_key(name));
-        let exists = Accounts::read([name.to_owned()])?
-            .named(Kind::User, name)
-            .is_some();
-        if exists && existing.is_none() || before.is_administrator(name) {
-            return Err(Error::new("its own account", ""));
-        }
-        // Otherwise an interrupted change would look like an edit.
-        record(root, [(name.to_owned(), Some(String::new()))])?;
-        let change = |program, arguments: &[&str]| {
-            run(command(program, arguments).args(["--", name])).map(drop)
-        };
-        let Some(Person {
-            login,
-            id,
-            has_home,
-        }) = &self.people[name]
-        else {
-            // A user who is logged in cannot be removed.
-            change("usermod", &["--lock", "--expiredate", "1"])?;
-            return change("userdel", &[]);
-        };
-        for group in login.further_groups.iter().chain([&login.group]) {
-            if Accounts::read([group.clone()])?
-                .named(Kind::Group, group)
-                .is_none()
-            {
-                let id = free_id(Kind::Group, self.group_ids.get(group).copied().unwrap_or(0))?;
-                run(&mut command("groupadd", &["--gid", &id, "--", group]))?;
+    /// The names and numbers that a directory service may have too.
+    fn keys(&self) -> BTreeSet<String> {
+        let mut keys = BTreeSet::from_iter(self.people.keys().cloned());
+        for Person { login, id, .. } in self.people.values().flatten() {
+            keys.insert(id.to_string());
+            for group in login.further_groups.iter().chain([&login.group]) {
+                keys.insert(group.clone());
+                keys.extend(self.group_ids.get(group).map(u32::to_string));
             }
         }
-        let groups = Vec::from_iter(login.further_groups.iter().cloned()).join(",");
-        let arguments = [
-            "--gid",
-            &login.group,
-            "--groups",
-            &groups,
-            "--comment",
-            &login.comment,
-            "--shell",
-            &login.shell,
-            "-d",
-            &login.home,
-        ];
-        if exists {
-            change("usermod", &arguments)?;
-        } else {
-            change(
-                "useradd",
-                &[
-                    &arguments[..],
-                    &["--no-create-home", "--uid", &free_id(Kind::User, *id)?],
-                ]
-                .concat(),
-            )?;
-        }
-        if *has_home {
-            create_home(name, &login.group, Path::new(&login.home))?;
-        }
-        set_hash(name, &login.hash)?;
-        let aging = AGING.iter().zip(&login.aging).flat_map(|(option, days)| {
-            [*option, if days.is_empty() { "-1" } else { days.as_str() }]
-        });
-        change("chage", &Vec::from_iter(aging))
+        keys
     }
-}
 
-/// `wanted`, or else a number that the source will not give to its next account.
-fn free_id(kind: Kind, wanted: u32) -> Result<String> {
-    let accounts = Accounts::read([wanted.to_string()])?;
-    let free = [wanted]
-        .into_iter()
-        .chain(30_000..*PEOPLE.end())
-        .find(|it| accounts.numbered(kind, *it).is_none());
-    free.map(|it| it.to_string())
-        .ok_or_else(|| Error::new(format!("no {kind} number is free"), ""))
+    fn change(&mut self, root: &Path) -> Result<BTreeMap<String, String>> {
+        let (known, _lock) = (Accounts::read(self.keys())?, lock()?);
+        let before = ReadLogins.run(root)?;
+        let mut present = Vec::new();
+        for path in FILES {
+            present.push(tree::unless_missing(fs::read(path)).at("read", path)?);
+        }
+        let table = |index: usize| Table::parse(present[index].as_deref().unwrap_or_default());
+        let mut tables = Tables {
+            users: table(0),
+            shadow: table(1),
+            groups: table(2),
+            group_shadow: table(3),
+        };
+        let (foreign, mut failures) = (known.foreign_names(Kind::User), BTreeMap::new());
+        self.people.retain(|name, _| {
+            let follows = before.people.contains_key(name) && before.ledger.contains_key(name);
+            let exists = tables.users.has(name) || foreign.contains(name.as_str());
+            let is_own = exists && !follows || before.is_administrator(name);
+            failures.extend(is_own.then(|| (name.clone(), "its own account".to_owned())));
+            !is_own
+        });
+        failures.extend(tables.change(&self.people, &self.group_ids, &known));
+        let mounts = tree::mounts()?;
+        for (name, person) in &self.people {
+            if let Some((person, owners)) = person.as_ref().zip(tables.owners(name))
+                && let home = Path::new(&person.login.home)
+                && person.has_home
+                && paths::is_on_local_disk(home, &mounts)
+                && let Err(error) = create_home(home, owners).at("create", home)
+            {
+                failures.insert(name.clone(), error.why);
+            }
+        }
+        let edited = [
+            tables.users,
+            tables.shadow,
+            tables.groups,
+            tables.group_shadow,
+        ];
+        let files = FILES.into_iter().zip(present).zip(edited);
+        let changed = files.filter_map(|((path, old), new)| {
+            let new = new.bytes();
+            (old? != new).then(|| (PathBuf::from(path), new))
+        });
+        let apply = Apply {
+            module: WORKSPACE.to_owned(),
+            update: Update::of_contents(changed, &known)?,
+            backup: saved::directory_at(chrono::Utc::now()),
+        };
+        // Otherwise a crash before the servers have agreed again would make the change look like an edit.
+        let names = self.people.keys();
+        record(root, names.map(|name| (name.clone(), Some(String::new()))))?;
+        apply.run_on(&Local(root))?;
+        Ok(failures)
+    }
 }
 
 /// Many services refuse a user without one.
-fn create_home(user: &str, group: &str, home: &Path) -> Result<()> {
-    if paths::is_on_local_disk(home, &tree::mounts()?) && home.symlink_metadata().is_err() {
-        run(command(
-            "install",
-            &["-d", "-m", "700", "-o", user, "-g", group, "--"],
-        )
-        .arg(home))?;
+fn create_home(home: &Path, (user, group): (u32, u32)) -> io::Result<()> {
+    if home.symlink_metadata().is_ok() {
+        return Ok(());
     }
-    Ok(())
-}
-
-/// Every user could read an argument, and the message of chpasswd(8) may quote its input.
-fn set_hash(name: &str, hash: &str) -> Result<()> {
-    let (line, failed) = (
-        format!("{name}:{hash}\n"),
-        Error::new("chpasswd has refused its password hash", ""),
-    );
-    if line.len() > LINE_BYTES_MAX || line.lines().count() > 1 {
-        return Err(failed);
-    }
-    let (input, mut writer) = std::io::pipe().at("run", "chpasswd")?;
-    writer.write_all(line.as_bytes()).at("run", "chpasswd")?;
-    drop(writer);
-    run(command("chpasswd", &["--encrypted"]).stdin(input))
-        .map(drop)
-        .or(Err(failed))
+    fs::create_dir_all(tree::parent(home))?;
+    let parent = File::open(tree::parent(home))?;
+    rustix::fs::mkdirat(&parent, tree::name(home), Mode::RWXU)?;
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let created = rustix::fs::openat(&parent, tree::name(home), flags, Mode::empty())?;
+    fchown(created, Some(user), Some(group))
 }

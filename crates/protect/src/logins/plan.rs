@@ -9,6 +9,8 @@ use super::{ChangeLogins, Login, Logins, Person};
 
 /// The entry of a person who belongs to one server.
 const OWN: &str = "own";
+/// With fewer users, an ordinary change may remove half of them.
+const VANISHED_MIN: usize = 10;
 
 /// Why logins are compared.
 #[derive(Clone, Copy, PartialEq)]
@@ -125,7 +127,30 @@ impl LoginPlan {
             };
             plan.conflicts.insert(name.clone(), conflict.to_owned());
         }
+        if let Some(why) = plan
+            .damage(source, target)
+            .filter(|_| occasion == Occasion::Routine)
+        {
+            plan.changes.people.clear();
+            plan.conflicts.insert("all changes".to_owned(), why);
+        }
         plan
+    }
+
+    /// Why the changes seem to come from a fault of the source, and not from an administrator.
+    fn damage(&self, source: &Logins, target: &Logins) -> Option<String> {
+        let mut replaced = self.changes.people.keys();
+        if let Some(name) = replaced
+            .find(|name| source.contradicted.contains(*name) && target.people.contains_key(*name))
+        {
+            return Some(format!(
+                "the account files of the primary contradict each other about {name}"
+            ));
+        }
+        let removed = self.changes.names().1.len();
+        let followed = target.ledger.values().filter(|entry| *entry != OWN).count();
+        (removed > 1 && removed == followed || removed >= VANISHED_MIN && removed * 2 > followed)
+            .then(|| format!("{removed} of {followed} users have vanished from the primary"))
     }
 }
 
@@ -239,6 +264,44 @@ mod tests {
         for (source, target) in [(&primary, &standby), (&standby, &primary)] {
             let plan = LoginPlan::new(source, target, Occasion::Routine);
             assert!(plan.changes.is_empty() && plan.conflicts.is_empty());
+        }
+    }
+
+    #[test]
+    fn regression_damaged_account_files_are_not_followed() {
+        const USERS: &str = "a:x:1000:100:::\nb:x:1001:100:::\nc:x:1002:100:::\n";
+        const GROUPS: &str = "users:x:100:\nsales:x:101:c\n";
+        const SHADOW: &str = "a:$a:1::::::\nb:$b:1::::::\nc:$c:1::::::\n";
+        let whole = Logins::parse(USERS, GROUPS, SHADOW);
+        let agreed = LoginPlan::new(&whole, &whole, Occasion::Routine).agreed;
+        let entries = agreed.entries.into_iter();
+        let ledger = BTreeMap::from_iter(entries.map(|(name, entry)| (name, entry.unwrap())));
+        let read = |[users, groups, shadow]: [&str; 3]| Logins {
+            ledger: ledger.clone(),
+            contradicted: super::super::contradicted(users, groups, shadow, "sales:!::c"),
+            ..Logins::parse(users, groups, shadow)
+        };
+        for (source, why) in [
+            (
+                [&USERS[..38], GROUPS, SHADOW],
+                "contradict each other about c",
+            ),
+            (
+                [USERS, GROUPS, &SHADOW[..13]],
+                "contradict each other about b",
+            ),
+            (
+                [USERS, &GROUPS[..13], SHADOW],
+                "contradict each other about c",
+            ),
+            ([USERS, "", SHADOW], "contradict each other about c"),
+            (["", GROUPS, ""], "3 of 3 users have vanished"),
+        ] {
+            let (source, target) = (read(source), read([USERS, GROUPS, SHADOW]));
+            let plan = LoginPlan::new(&source, &target, Occasion::Routine);
+            assert!(plan.changes.is_empty() && plan.conflicts["all changes"].contains(why));
+            let confirmed = LoginPlan::new(&source, &target, Occasion::Choice);
+            assert!(!confirmed.changes.is_empty());
         }
     }
 

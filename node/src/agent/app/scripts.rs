@@ -359,10 +359,6 @@ impl Application {
         self.runner.action = action;
     }
 
-    pub(crate) fn note_failure(&self) {
-        self.runner.workloads.note_failure();
-    }
-
     pub(crate) fn workloads(&self) -> &Workloads {
         &self.runner.workloads
     }

@@ -1,4 +1,5 @@
-//! Decides when units and containers start with the last settings that have worked (`protect::fallback`).
+//! Starts units and containers with the last settings that have worked (`protect::fallback`), but only with proof: the present settings
+//! have failed to start twice here and have started nowhere, and the earlier ones then start.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,37 +7,77 @@ use std::sync::Arc;
 use module::{Configuration, Matching};
 use parking_lot::Mutex;
 use protect::coverage::Coverage;
-use protect::fallback::{Revert, TRIAL};
-use protect::files::Update;
-use protect::standby::Adjust;
-use tokio::time::Instant;
+use protect::fallback::starts::{Digest, JudgeStart, Start};
+use protect::fallback::{ConcludeTrial, Revert, has_reversal};
 
+use super::Workloads;
+use crate::shell::blocking::blocking;
 use crate::shell::task;
+
+/// Lines for the module's log, or why the application did not start.
+type Started = Result<Vec<String>, String>;
 
 #[derive(Clone)]
 pub(super) struct Fallback {
     root: PathBuf,
     module: String,
     matching: Matching,
-    trial: Arc<Mutex<Trial>>,
     futile: Arc<Mutex<Futile>>,
 }
 
-/// systemd calls a simple service started before it has read its settings, so a checker may find the failure only later.
-#[derive(Default)]
-struct Trial {
-    started_at: Option<Instant>,
-    failed_at: Option<Instant>,
-    /// Restores the newer settings, if this start has the earlier ones.
-    undo: Option<Update>,
-}
-
-/// The earlier settings have failed too. Each further attempt saves files and may disturb an edit, so they become rarer.
+/// The earlier settings have failed too. Each further trial saves files and may disturb an edit, so they become rarer.
 #[derive(Default)]
 struct Futile {
-    attempts: u32,
+    trials: u32,
     /// The failed starts that pass before the next one.
     skips: u32,
+}
+
+/// What [`start_with_proof`] does to an application.
+trait Application {
+    async fn start(&self) -> Started;
+    async fn restart(&self) -> Started;
+    async fn judge(&self, is_trial: bool) -> Start;
+    /// Returns whether the settings have changed.
+    async fn revert(&self, failed: Digest) -> bool;
+    async fn conclude(&self, has_worked: bool);
+}
+
+async fn start_with_proof(application: &impl Application, futile: &Mutex<Futile>) -> Started {
+    let first = application.start().await;
+    let verdict = application.judge(false).await;
+    let Start::Failed(failed) = verdict else {
+        if verdict == Start::Worked {
+            *futile.lock() = Futile::default();
+        }
+        return first;
+    };
+    if let futile @ Futile { skips: 1.., .. } = &mut *futile.lock() {
+        futile.skips -= 1;
+        return first;
+    }
+    let second = application.restart().await;
+    if application.judge(false).await != verdict {
+        return second;
+    }
+    if !application.revert(failed).await {
+        application.conclude(false).await;
+        return second;
+    }
+    let earlier = application.restart().await;
+    let has_worked = earlier.is_ok() && application.judge(true).await == Start::Worked;
+    application.conclude(has_worked).await;
+    if has_worked {
+        return earlier;
+    }
+    {
+        let mut futile = futile.lock();
+        futile.trials += 1;
+        futile.skips = 4_u32.saturating_pow(futile.trials);
+    }
+    // The other parts may serve although one has failed, so they get the operator's settings again.
+    second?;
+    application.restart().await
 }
 
 impl Fallback {
@@ -45,87 +86,163 @@ impl Fallback {
             root: root.to_owned(),
             module: module.to_owned(),
             matching: Coverage::of(configuration).matching,
-            trial: Arc::default(),
             futile: Arc::default(),
         })
     }
 
-    /// If the previous start has just failed, changes to the other settings. Returns whether these are the earlier ones.
-    pub(super) async fn begin_start(&self) -> bool {
-        let failed_at = self.trial.lock().failed_at.take();
-        // The pause before a restart may take as long as a trial.
-        if failed_at.is_some_and(|it| it.elapsed() < 2 * TRIAL) {
-            return !self.undo().await && self.revert().await;
-        }
-        // The previous start has worked.
-        if std::mem::take(&mut *self.trial.lock()).started_at.is_some() {
-            *self.futile.lock() = Futile::default();
-        }
-        false
+    pub(super) async fn start(&self, workloads: &Workloads) -> Started {
+        self.conclude(false).await;
+        start_with_proof(&(self, workloads), &self.futile).await
     }
 
-    pub(super) fn note_started(&self) {
-        self.trial.lock().started_at = Some(Instant::now());
-    }
-
-    pub(super) fn note_failure(&self) {
-        let mut trial = self.trial.lock();
-        if trial
-            .started_at
-            .take_if(|it| it.elapsed() < TRIAL)
-            .is_some()
-        {
-            trial.failed_at = Some(Instant::now());
-        }
-    }
-
-    /// If the earlier settings have failed too, the newer ones were not the cause, and return. False if this start had the newer ones.
-    pub(super) async fn undo(&self) -> bool {
-        let Some(update) = self.trial.lock().undo.take() else {
-            return false;
-        };
-        {
-            let mut futile = self.futile.lock();
-            futile.attempts += 1;
-            futile.skips = 4_u32.saturating_pow(futile.attempts);
-        }
-        let adjust = Adjust {
-            module: self.module.clone(),
-            update,
+    /// Ends the trial of the earlier settings, if one is open. A stop or a crash may have interrupted it.
+    pub(super) async fn conclude(&self, has_worked: bool) {
+        let Fallback {
+            root,
+            module,
+            matching,
+            ..
+        } = self.clone();
+        let conclude = ConcludeTrial {
+            module: module.clone(),
+            matching,
+            has_worked,
             backup: task::backup_directory(),
-            ..Adjust::default()
         };
-        if let Err(error) = task::run(&self.root, adjust).await {
-            tracing::warn!(module = self.module, %error, "could not restore the newer settings");
+        if blocking(move || has_reversal(&root, &module)).await
+            && let Err(why) = task::run_attached(&self.root, conclude).await
+        {
+            tracing::warn!(
+                module = self.module,
+                why,
+                "could not end the trial of the earlier settings"
+            );
         }
-        true
+    }
+}
+
+impl Application for (&Fallback, &Workloads) {
+    async fn start(&self) -> Started {
+        self.1.start_each().await
     }
 
-    /// Returns whether the settings have changed.
-    pub(super) async fn revert(&self) -> bool {
-        if let futile @ Futile { skips: 1.., .. } = &mut *self.futile.lock() {
-            futile.skips -= 1;
-            return false;
+    async fn restart(&self) -> Started {
+        for workload in &self.1.all {
+            workload.reset().await;
         }
+        self.start().await
+    }
+
+    async fn judge(&self, is_trial: bool) -> Start {
+        let Fallback { root, module, .. } = self.0;
+        let judge = JudgeStart {
+            module: module.clone(),
+            matching: self.0.matching.clone(),
+            is_trial,
+        };
+        task::run_attached(root, judge).await.unwrap_or_else(|why| {
+            tracing::info!(module, why, "could not record the settings of this start");
+            Start::Undecided
+        })
+    }
+
+    async fn revert(&self, failed: Digest) -> bool {
+        let Fallback { root, module, .. } = self.0;
         let revert = Revert {
-            module: self.module.clone(),
-            matching: self.matching.clone(),
+            module: module.clone(),
+            matching: self.0.matching.clone(),
+            failed,
             backup: task::backup_directory(),
         };
-        match task::run(&self.root, revert).await {
-            Ok(Some(undo)) => {
-                tracing::warn!(
-                    module = self.module,
-                    "the application did not start; trying the last settings with which it did"
-                );
-                self.trial.lock().undo = Some(undo);
-                return true;
-            }
-            Ok(None) => {}
-            Err(error) => {
-                tracing::warn!(module = self.module, %error, "could not restore the last working settings")
+        let reverted = task::run_attached(root, revert).await;
+        match &reverted {
+            Ok(true) => tracing::warn!(
+                module,
+                "the application has failed to start twice; trying the last settings with which it did"
+            ),
+            Ok(false) => {}
+            Err(why) => tracing::warn!(module, why, "could not restore the last working settings"),
+        }
+        reverted == Ok(true)
+    }
+
+    async fn conclude(&self, has_worked: bool) {
+        self.0.conclude(has_worked).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each start takes the next letter: `w` works, `f` fails, `e` fails after an edit, `x` exits although its start has succeeded,
+    /// and `k` is killed.
+    struct Script {
+        outcomes: Mutex<std::str::Chars<'static>>,
+        calls: Mutex<String>,
+    }
+
+    impl Application for Script {
+        async fn start(&self) -> Started {
+            let outcome = self.outcomes.lock().next().unwrap();
+            self.calls.lock().push(outcome);
+            match outcome {
+                'w' | 'x' => Ok(Vec::new()),
+                _ => Err("failed".to_owned()),
             }
         }
-        false
+
+        async fn restart(&self) -> Started {
+            self.start().await
+        }
+
+        async fn judge(&self, _: bool) -> Start {
+            match self.calls.lock().chars().last().unwrap() {
+                'w' => Start::Worked,
+                'f' | 'x' => Start::Failed([0; 32]),
+                'e' => Start::Failed([1; 32]),
+                _ => Start::Undecided,
+            }
+        }
+
+        async fn revert(&self, _: Digest) -> bool {
+            self.calls.lock().push_str(" revert ");
+            true
+        }
+
+        async fn conclude(&self, has_worked: bool) {
+            let call = if has_worked { " keep " } else { " undo " };
+            self.calls.lock().push_str(call);
+        }
+    }
+
+    #[tokio::test]
+    async fn earlier_settings_stay_only_after_two_failures_and_a_start() {
+        for (outcomes, expected) in [
+            ("w", "w"),
+            ("k", "k"),
+            ("fw", "fw"),
+            ("fk", "fk"),
+            ("fe", "fe"),
+            ("ffw", "ff revert w keep "),
+            ("xxw", "xx revert w keep "),
+            ("ffk", "ff revert k undo "),
+            ("xxxx", "xx revert x undo x"),
+            ("fffffffffw", "ff revert f undo ffffff revert w keep "),
+        ] {
+            let (futile, script) = (
+                Mutex::default(),
+                Script {
+                    outcomes: Mutex::new(outcomes.chars()),
+                    calls: Mutex::default(),
+                },
+            );
+            let mut result = Ok(Vec::new());
+            while !script.outcomes.lock().as_str().is_empty() {
+                result = start_with_proof(&script, &futile).await;
+            }
+            assert_eq!(*script.calls.lock(), expected);
+            assert_eq!(result.is_ok(), outcomes.ends_with(['w', 'x']), "{outcomes}");
+        }
     }
 }

@@ -5,6 +5,7 @@
 mod adding;
 mod adjustment;
 pub(in crate::services) mod containers;
+mod copying;
 mod coverage;
 mod farms;
 pub(in crate::services) mod following;
@@ -16,6 +17,7 @@ mod protecting;
 pub(in crate::services) mod replacement;
 pub(in crate::services) mod rollout;
 mod runner;
+mod saved;
 mod steps;
 pub(in crate::services) mod unblocking;
 mod unprotecting;
@@ -25,7 +27,8 @@ use std::sync::Arc;
 use api::v1::protection_server::{Protection, ProtectionServer};
 use api::v1::{
     AddPathsRequest, ChangeReply, CoverageRequest, CoverageView, ListServicesRequest, MatchRequest,
-    ModuleRequest, ProtectReply, ProtectRequest, ServiceView, ServicesView, UnprotectRequest,
+    ModuleRequest, ProtectReply, ProtectRequest, RestoreFilesRequest, SavedRequest, SavedView,
+    ServiceView, ServicesView, UnprotectRequest,
 };
 use protect::discovery::ListServices;
 use tonic::{Request, Response, Status};
@@ -42,6 +45,7 @@ pub(crate) struct ProtectionService {
 impl ProtectionService {
     pub(crate) fn server(daemon: Arc<Daemon>) -> ProtectionServer<Self> {
         daemon.spawn_for_server(task::resume(daemon.paths.root().to_owned()));
+        daemon.spawn_for_server(task::keep_recovering_copies(daemon.paths.root().to_owned()));
         daemon.spawn_for_server(runner::keep_resuming(Arc::clone(&daemon)));
         ProtectionServer::new(Self { daemon })
     }
@@ -89,6 +93,24 @@ impl Protection for ProtectionService {
         Ok(Response::new(
             coverage::show(&self.daemon, &request.get_ref().module).await?,
         ))
+    }
+
+    async fn list_saved(
+        &self,
+        request: Request<SavedRequest>,
+    ) -> Result<Response<SavedView>, Status> {
+        Ok(Response::new(
+            saved::list(&self.daemon, request.get_ref()).await?,
+        ))
+    }
+
+    async fn restore_files(
+        &self,
+        request: Request<RestoreFilesRequest>,
+    ) -> Result<Response<ChangeReply>, Status> {
+        let daemon = Arc::clone(&self.daemon);
+        self.detached(async move { saved::restore(&daemon, request.into_inner()).await })
+            .await
     }
 
     async fn cancel_move(

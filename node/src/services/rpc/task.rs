@@ -71,3 +71,12 @@ pub(crate) async fn resume(root: std::path::PathBuf) {
         }
     }
 }
+
+/// Also removes the data of a copy whose source has died, which no crash of this server announces.
+pub(crate) async fn keep_recovering_copies(root: std::path::PathBuf) {
+    const INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
+    loop {
+        task::recover_copies(&root, None).await;
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

@@ -2,6 +2,7 @@
 
 mod applications;
 mod containers;
+mod copying;
 mod cost;
 mod databases;
 mod farms;

@@ -37,9 +37,6 @@ impl Supervision<'_> {
             }
         };
         let because = format!("{}: {}", reason.label, reason.text);
-        if matches!(action, Action::Restart | Action::StopStart) {
-            self.application.note_failure();
-        }
         if action == Action::StopStart {
             self.application.stop_for(StopAction::StopStart);
         }

@@ -10,6 +10,7 @@ use module::{CONFIGURATION, Configuration, Matching, Package};
 use protect::application::{Application, elements};
 use protect::coverage::Coverage;
 use protect::discovery::{Discover, Measure};
+use protect::files::Choice;
 use protect::inventory::Inspect;
 use protect::logins::Occasion;
 use protect::standby::CheckStandby;
@@ -108,10 +109,13 @@ pub(super) async fn add(
                 .keys()
                 .map(|it| to_create(it, new.configuration()))
                 .collect(),
+            module: module.to_owned(),
             ..Inspect::default()
         };
-        let adjustment =
+        let mut adjustment =
             Adjustment::plan(&member, WHAT, servers, wanted, Numbers::OfOwners).await?;
+        // The records of the module's other files and volumes must stay as they are.
+        adjustment.choose(&Choice::Paths(["/".into()].into()));
         require_numbers(&adjustment)?;
         let own_data = task::run(&member, standby, WHAT, CheckStandby(found.clone())).await?;
         lines.extend(own_data.iter().map(|it| Line::risk(format!("{} has files in {} too, which are saved and replaced; if the application wrote them before a failover, see: skcli module diverged {module}", adjustment.target.name, it.path.display()))));

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use api::plan::{Kind, Line};
 use consensus::state::ServerId;
 use protect::accounts::{Alignment, Move, Names, Renumber};
-use protect::files::{Entry, Update};
+use protect::files::{Choice, Comparison, Entry, Party, Scope, Set};
 use protect::inventory::{Inspect, Inventory};
 use protect::standby::{Adjust, OwnData};
 
+use super::copying::Route;
 use super::joined;
 use crate::member::Member;
 use crate::services::module::setup::difference::of_texts;
@@ -29,9 +30,10 @@ pub(super) struct Adjustment {
     pub(super) source: Side,
     pub(super) target: Side,
     pub(super) accounts: Alignment,
-    update: Update,
-    /// The paths of `<file>`.
-    listed: std::collections::BTreeSet<PathBuf>,
+    pub(super) files: Comparison,
+    scope: Scope,
+    /// An operator has decided that the source wins, also against what the target changes before the copy.
+    is_chosen: bool,
     /// Relative to the root directory of the target's daemon.
     backup: PathBuf,
 }
@@ -46,7 +48,18 @@ pub(super) enum Numbers<'a> {
     OfOwners,
 }
 
+impl Side {
+    fn party(&self) -> Party<'_> {
+        Party {
+            member: self.id.0,
+            snapshot: &self.has.snapshot,
+            past: self.has.past.as_ref(),
+        }
+    }
+}
+
 impl Adjustment {
+    /// Plans to make all files equal. [`Adjustment::choose`] restricts that.
     pub(super) async fn plan(
         member: &Member,
         what: &str,
@@ -54,7 +67,7 @@ impl Adjustment {
         wanted: Inspect,
         numbers: Numbers<'_>,
     ) -> Result<Adjustment, Refusal> {
-        let read = async |id, lookups| {
+        let read = async |id, lookups, further_files| {
             Ok::<_, Refusal>(Side {
                 id,
                 name: member.name_of(id),
@@ -64,13 +77,14 @@ impl Adjustment {
                     what,
                     Inspect {
                         lookups,
+                        further_files,
                         ..wanted.clone()
                     },
                 )
                 .await?,
             })
         };
-        let mut source = read(servers[0], Default::default()).await?;
+        let mut source = read(servers[0], Default::default(), Default::default()).await?;
         let mut others = source.has.snapshot.owners();
         let all = &wanted.owners | &source.has.accounts.with_groups(&wanted.matching.accounts);
         let owners = match numbers {
@@ -81,7 +95,11 @@ impl Adjustment {
             Numbers::Except(kept) => &all - kept,
             Numbers::OfOwners => wanted.owners.clone(),
         };
-        let target = read(servers[1], source.has.accounts.keys(&(&owners | &others))).await?;
+        let scope = Scope::of(Set::Settings, &wanted.matching);
+        let named = source.has.snapshot.files.keys();
+        let named = named.filter(|path| !scope.has(path)).cloned().collect();
+        let lookups = source.has.accounts.keys(&(&owners | &others));
+        let target = read(servers[1], lookups, named).await?;
         source
             .has
             .accounts
@@ -90,11 +108,9 @@ impl Adjustment {
             Alignment::plan(&source.has.accounts, &target.has.accounts, &owners, &others);
         Ok(Adjustment {
             accounts: accounts.map_err(|it| Refusal::not_now(what, it.why).next(it.next))?,
-            update: source
-                .has
-                .snapshot
-                .update_for(&target.has.snapshot, &wanted.matching.files),
-            listed: wanted.matching.files.clone(),
+            files: Comparison::new(&scope, source.party(), target.party(), &Choice::All),
+            scope,
+            is_chosen: true,
             backup: crate::shell::task::backup_directory(),
             source,
             target,
@@ -127,27 +143,45 @@ impl Adjustment {
         Ok(())
     }
 
-    /// The files that would be replaced although they were changed after those of the source.
-    pub(super) fn newer_on_target(&self) -> Vec<&Path> {
-        let [source, target] = [&self.source, &self.target].map(|it| &it.has.snapshot);
-        let newer = self.update.paths().filter(|it| {
-            // The directory of a file that is listed by itself changes for other reasons too.
-            (target.files.contains_key(*it) || !self.listed.contains(*it))
-                && target.changed_unix_ms(it) > source.changed_unix_ms(it)
-        });
-        newer.map(PathBuf::as_path).collect()
+    pub(super) fn choose(&mut self, choice: &Choice) {
+        let [source, target] = [&self.source, &self.target].map(Side::party);
+        self.files = Comparison::new(&self.scope, source, target, choice);
+        self.is_chosen = *choice != Choice::None;
     }
 
-    /// The files that would be replaced or removed and that the target has had since before `unix_ms`.
-    pub(super) fn unchanged_on_target(&self, unix_ms: i64) -> Vec<&Path> {
-        let unchanged = self.update.paths().filter(|it| {
-            self.versions(it)[1].is_some() && self.target.has.snapshot.changed_unix_ms(it) < unix_ms
-        });
-        unchanged.map(PathBuf::as_path).collect()
+    pub(super) fn route<'a>(
+        &self,
+        member: &'a Member,
+        what: &'a str,
+        module: &'a str,
+    ) -> Route<'a> {
+        Route {
+            member,
+            what,
+            module,
+            servers: [self.source.id, self.target.id],
+        }
+    }
+
+    /// Whether `path` is compared, or has compared files below it.
+    pub(super) fn covers(&self, path: &Path) -> bool {
+        let mut files = [&self.source, &self.target]
+            .into_iter()
+            .flat_map(|side| side.has.snapshot.files.keys());
+        self.scope.has(path) || files.any(|file| file.starts_with(path))
+    }
+
+    /// Whether it replaces a file that was changed on the target at or after `unix_ms`.
+    pub(super) fn replaces_edit_since(&self, unix_ms: i64) -> bool {
+        let target = &self.target.has.snapshot;
+        let mut replaced = self.files.overruled.iter();
+        replaced.any(|path| {
+            target.files.contains_key(path) && target.changed_unix_ms(path) >= Some(unix_ms)
+        })
     }
 
     pub(super) fn has_files(&self) -> bool {
-        self.update.paths().next().is_some()
+        !self.files.update.notable_paths().is_empty()
     }
 
     pub(super) fn has_new_directories(&self) -> bool {
@@ -184,14 +218,14 @@ impl Adjustment {
             known.iter().map(|it| format!("{} {}", it.kind, it.name)),
             &format!("added to the same groups as on {source}"),
         ));
+        let changed = self.files.update.notable_paths();
         for (exists, action) in [
             ([true, true], "replaced from"),
             ([true, false], "copied from"),
             ([false, true], "removed, as on"),
         ] {
-            let paths = self
-                .update
-                .paths()
+            let paths = changed
+                .iter()
                 .take(FILES_SHOWN_MAX)
                 .filter(|it| self.versions(it).map(|it| it.is_some()) == exists);
             steps.extend(step(
@@ -200,9 +234,12 @@ impl Adjustment {
                 &format!("{action} {source}"),
             ));
         }
-        let more = self.update.paths().skip(FILES_SHOWN_MAX).count();
+        let more = changed.len().saturating_sub(FILES_SHOWN_MAX);
         steps.extend((more > 0).then(|| format!("on {target}, {more} more files are changed")));
-        if self.update.paths().any(|it| self.versions(it)[1].is_some()) {
+        if changed
+            .iter()
+            .any(|path| self.target.has.snapshot.files.contains_key(*path))
+        {
             steps.push(format!(
                 "on {target}, the former files are saved below /{}",
                 self.backup.with_file_name("").display()
@@ -212,13 +249,19 @@ impl Adjustment {
     }
 
     fn versions(&self, path: &Path) -> [Option<&Entry>; 2] {
-        [&self.source, &self.target].map(|it| it.has.snapshot.files.get(path))
+        [&self.source, &self.target].map(|it| it.has.snapshot.entry(path))
     }
 
     /// The changed lines. They may be secret, so they belong only in the response to an administrator.
     pub(super) fn differences(&self) -> Vec<Line> {
         let mut lines = Vec::new();
-        for path in self.update.paths().take(FILES_SHOWN_MAX) {
+        for path in self
+            .files
+            .update
+            .notable_paths()
+            .into_iter()
+            .take(FILES_SHOWN_MAX)
+        {
             lines.push(format!(
                 "{} (- {}, + {}):",
                 path.display(),
@@ -266,6 +309,17 @@ impl Adjustment {
         module: &str,
         enabled: Vec<String>,
     ) -> Result<(), Refusal> {
+        let route = self.route(member, what, module);
+        let mut update = route.send(self.files).await?;
+        if self.is_chosen
+            || self
+                .accounts
+                .on_standby
+                .iter()
+                .any(|round| !round.is_empty())
+        {
+            update.accept_later_changes();
+        }
         let renumber = Renumber {
             rounds: self.accounts.on_standby.into(),
             units: Vec::new(),
@@ -275,9 +329,10 @@ impl Adjustment {
             module: module.to_owned(),
             renumber,
             accounts: self.accounts.ensured,
-            update: self.update,
+            update,
             backup: self.backup,
             enabled,
+            started: self.source.has.starts.started,
         };
         task::run(member, self.target.id, what, adjust).await
     }

@@ -14,8 +14,9 @@ use consensus::state::{MemberKind, ModuleName, Outline, ServerId, Wanted};
 use module::{Mode, Package};
 use protect::application::{Application, Reach};
 use protect::discovery::AwaitStart;
-use protect::fallback::{EndReversal, Fallback, StoreFallback};
+use protect::fallback::EndReversal;
 use protect::farm::MarkLoaded;
+use protect::files::Choice;
 use protect::guard::Release;
 use protect::standby::{CheckStandby, OwnData, Vacate};
 
@@ -23,7 +24,7 @@ use super::adjustment::Adjustment;
 use super::proposal::{self, WHAT};
 use super::rollout::{self, Rollout};
 use super::runner::{Runner, UNFINISHED};
-use super::{joined, module_request};
+use super::{joined, matching, module_request};
 use crate::core::cluster::farm_source::FarmSource;
 use crate::core::cluster::operation::{Operation, Step};
 use crate::daemon::Daemon;
@@ -72,7 +73,7 @@ impl Farm<'_> {
             source,
             self.author,
         );
-        rollout.replaces = true;
+        (rollout.choice, rollout.is_confirmed) = (Choice::All, true);
         rollout
     }
 
@@ -277,10 +278,10 @@ impl Farm<'_> {
         let renamed = task::run(self.member, server, WHAT, CheckStandby(without_content)).await?;
         let (name, content) = (
             &adjustment.target.name,
-            rollout.copy_content(server, true).await?,
+            rollout.copy_content(server, true).await?.0,
         );
         let steps = super::adjustment::renamings(name, &renamed)
-            .chain(rollout.content_steps(server, &content))
+            .chain(content)
             .chain(adjustment.steps());
         lines.extend(
             steps
@@ -302,7 +303,7 @@ impl Farm<'_> {
         targets: Vec<Target>,
     ) -> Result<(), Refusal> {
         let (member, module, me) = (self.member, self.module.as_str(), self.member.id());
-        let (mut servers, mut fallback) = (Vec::new(), None);
+        let mut servers = Vec::new();
         let settings = rollout.observe(me).await?.settings;
         for Target {
             adjustment,
@@ -310,10 +311,6 @@ impl Farm<'_> {
         } in targets
         {
             let server = adjustment.target.id;
-            fallback = Some(Fallback {
-                tops: found.matching.files.clone(),
-                snapshot: adjustment.source.has.snapshot.clone(),
-            });
             rollout.copy_content(server, false).await?;
             let vacate = Vacate {
                 module: module.to_owned(),
@@ -329,19 +326,7 @@ impl Farm<'_> {
         }
         for server in servers.iter().copied().chain([me]) {
             let (module, settings) = (module.to_owned(), settings.clone());
-            task::run(
-                member,
-                server,
-                WHAT,
-                MarkLoaded {
-                    module: module.clone(),
-                    settings,
-                },
-            )
-            .await?;
-            if let Some(fallback) = fallback.clone() {
-                task::run(member, server, WHAT, StoreFallback { module, fallback }).await?;
-            }
+            task::run(member, server, WHAT, MarkLoaded { module, settings }).await?;
         }
         rollout.record_source(&servers).await?;
         self.start(me, found).await
@@ -529,6 +514,20 @@ impl Farm<'_> {
             return Err(Refusal::invalid(WHAT, why)
                 .next(format!("skcli module match {module} --from SERVER")));
         };
+        let mut rollout = self.rollout(&package, source);
+        rollout.is_confirmed = !request.from.is_empty();
+        if let choice @ Choice::Paths(_) = matching::choice_of(request)? {
+            rollout.choice = choice;
+            // The source of the farm passes the files on, as if they had been edited there.
+            let targets = match known.filter(|server| *server != source) {
+                Some(server) => vec![server],
+                None => rollout.targets(),
+            };
+            let lines = self
+                .copy_files(&rollout, &package, targets, request)
+                .await?;
+            return Ok(ChangeReply::new(lines, record.epoch.0));
+        }
         // Otherwise it could run beside the source's own rollout.
         if source != member.id() {
             let name = state.name_of(source);
@@ -540,7 +539,6 @@ impl Farm<'_> {
                 "skcli module match {module} --from {name}    # on {name}"
             )));
         }
-        let rollout = self.rollout(&package, source);
         let ours = rollout.observe(source).await?;
         rollout.require_complete(&ours)?;
         let chosen = (known != Some(source))
@@ -559,9 +557,7 @@ impl Farm<'_> {
                     .plan_settings(target, &Application::default())
                     .await?;
                 lines.extend(adjustment.differences());
-                steps.extend(
-                    rollout.content_steps(target, &rollout.copy_content(target, true).await?),
-                );
+                steps.extend(rollout.copy_content(target, true).await?.0);
                 steps.extend(adjustment.steps());
                 let theirs = rollout.observe(target).await?;
                 let is_behind = adjustment.has_files() || !theirs.is_loaded;
@@ -600,6 +596,41 @@ impl Farm<'_> {
             lines.push(format!("the settings and content of {module} match"));
         }
         Ok(ChangeReply::new(lines, record.epoch.0))
+    }
+
+    /// `module match --file`. The next rollout makes the application load the settings.
+    async fn copy_files(
+        &self,
+        rollout: &Rollout,
+        package: &Package,
+        targets: Vec<ServerId>,
+        request: &MatchRequest,
+    ) -> Result<Plan, Refusal> {
+        let content = &package.configuration().matching.content;
+        let (mut lines, module) = (Plan::default(), self.module.as_str());
+        for target in targets {
+            let adjustment = rollout
+                .plan_settings(target, &Application::default())
+                .await?;
+            matching::require_covered(request, |path| {
+                adjustment.covers(path) || content.iter().any(|top| path.starts_with(top))
+            })?;
+            let (mut steps, _) = rollout.copy_content(target, request.dry_run).await?;
+            steps.extend(adjustment.steps());
+            if request.dry_run {
+                lines.extend(adjustment.differences());
+                lines.extend(steps.into_iter().map(Line::step));
+            } else {
+                adjustment
+                    .apply(self.member, rollout::WHAT, module, Vec::new())
+                    .await?;
+                lines.extend(steps);
+            }
+        }
+        if lines.lines.is_empty() {
+            lines.push("these files match".to_owned());
+        }
+        Ok(lines)
     }
 }
 

@@ -4,20 +4,19 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use api::v1::MatchRequest;
 use consensus::state::{ModuleName, Note, ServerId};
 use module::Matching;
-use protect::fallback::{Fallback, FindFallback, StoreFallback};
+use protect::fallback::starts::Known;
+use protect::files::Choice;
 use protect::inventory::Inspect;
 
 use super::adjustment::{Adjustment, Numbers};
-use super::matching::require_safe;
-use crate::core::cluster::replacement::joined_late;
+use super::copying::Route;
+use super::matching::require_numbers;
 use crate::member::Member;
 use crate::services::observer::probes::records;
 use crate::services::rpc::lookup::newest_mirror;
 use crate::services::rpc::refusal::Refusal;
-use crate::services::rpc::task;
 
 const WHAT: &str = "the settings were not copied";
 const NOTE_CHARACTERS_MAX: usize = 300;
@@ -31,60 +30,21 @@ pub(in crate::services) struct Follower<'a> {
 }
 
 impl Follower<'_> {
-    fn inspection(&self) -> Inspect {
-        Inspect {
-            matching: self.matching.clone(),
-            ..Inspect::default()
+    fn route(&self) -> Route<'_> {
+        Route {
+            member: self.member,
+            what: WHAT,
+            module: self.module.as_str(),
+            servers: [self.member.id(), self.standby],
         }
     }
 
-    /// Gives both servers the last settings with which the application has started, unless their digest is `stored`. Returns that digest.
-    pub(in crate::services) async fn store_fallback(
+    /// Gives both servers the fallback, and the sets with which the application has started.
+    pub(in crate::services) async fn share_starts(
         &self,
-        stored: Option<[u8; 32]>,
-    ) -> Result<[u8; 32], Refusal> {
-        let (member, module) = (self.member, self.module.to_string());
-        let find = |server| {
-            task::run(
-                member,
-                server,
-                WHAT,
-                FindFallback {
-                    module: module.clone(),
-                    matching: self.matching.clone(),
-                },
-            )
-        };
-        let mut found = find(member.id()).await?;
-        if found.is_none() {
-            found = find(self.standby).await?;
-        }
-        let fallback = match found {
-            Some(fallback) => fallback,
-            // They were edited within a minute of `protect`, whose copy the standby still has.
-            None => Fallback {
-                tops: self.matching.files.clone(),
-                snapshot: task::run(member, self.standby, WHAT, self.inspection())
-                    .await?
-                    .snapshot,
-            },
-        };
-        let digest = fallback.snapshot.digest(&self.key);
-        if stored != Some(digest) {
-            for server in [member.id(), self.standby] {
-                task::run(
-                    member,
-                    server,
-                    WHAT,
-                    StoreFallback {
-                        module: module.clone(),
-                        fallback: fallback.clone(),
-                    },
-                )
-                .await?;
-            }
-        }
-        Ok(digest)
+        known: [&Known; 2],
+    ) -> Result<(), Refusal> {
+        self.route().share_starts(known, true).await
     }
 
     /// Creates those of these `directories` that the standby lacks, without their files.
@@ -116,49 +76,53 @@ impl Follower<'_> {
             .await
     }
 
-    /// Copies the settings if they still have this `digest`. `agreed` is the last digest that both servers had.
-    pub(in crate::services) async fn copy(
+    /// Records the files that are equal. With `proven`, it also copies the primary's changes if its settings still have that digest.
+    /// Returns what an operator must decide or repair.
+    pub(in crate::services) async fn compare(
         &self,
-        digest: [u8; 32],
-        agreed: Option<[u8; 32]>,
-    ) -> Result<(), Refusal> {
-        let _turn = turn().await?;
-        let (member, module) = (self.member, self.module.as_str());
-        let adjustment = Adjustment::plan(
-            member,
-            WHAT,
-            [member.id(), self.standby],
-            self.inspection(),
-            Numbers::OfOwners,
-        )
-        .await?;
-        let (state, record) = newest_mirror(member, WHAT, module).await?;
+        proven: Option<[u8; 32]>,
+    ) -> Result<Option<Refusal>, Refusal> {
+        let _turn = match proven {
+            Some(_) => Some(turn().await?),
+            None => None,
+        };
+        let (member, module, route) = (self.member, self.module.as_str(), self.route());
+        let wanted = Inspect {
+            matching: self.matching.clone(),
+            module: module.to_owned(),
+            ..Inspect::default()
+        };
+        let mut adjustment =
+            Adjustment::plan(member, WHAT, route.servers, wanted, Numbers::OfOwners).await?;
+        adjustment.choose(&Choice::None);
         let (source, target) = (&adjustment.source.has, &adjustment.target.has);
-        if record.primary != Some(member.id())
-            || source.snapshot.digest(&self.key) != digest
-            || !adjustment.has_files()
-        {
-            return Ok(());
+        let damage = route.require_sound(&adjustment.files).err();
+        let is_due = damage.is_none()
+            && proven == Some(source.snapshot.digest(&self.key))
+            && adjustment.files.update.paths().next().is_some()
+            && source.software.versions == target.software.versions
+            && newest_mirror(member, WHAT, module).await?.1.primary == Some(member.id());
+        let obstacle = damage.or(route.require_decided(&adjustment.files).err());
+        let done = if is_due {
+            Box::pin(self.copy(adjustment)).await
+        } else {
+            adjustment.files.postpone();
+            route.copy(adjustment.files).await
+        };
+        match done {
+            Err(refusal) if refusal.is_unavailable() => Err(refusal),
+            done => Ok(done.err().or(obstacle)),
         }
-        if source.software.versions != target.software.versions {
-            return Err(Refusal::not_now(
-                WHAT,
-                "the servers have different versions of its packages",
-            ));
-        }
-        if agreed != Some(target.snapshot.digest(&self.key)) {
-            require_safe(
-                &adjustment,
-                &MatchRequest {
-                    module: module.to_owned(),
-                    ..MatchRequest::default()
-                },
-                joined_late(&state, &record, member.id()),
-            )?;
-        }
-        self.store_fallback(None).await?;
+    }
+
+    async fn copy(&self, adjustment: Adjustment) -> Result<(), Refusal> {
+        let (member, module) = (self.member, self.module.as_str());
+        require_numbers(&adjustment)?;
         let (steps, server) = (adjustment.steps(), adjustment.target.name.clone());
         adjustment.apply(member, WHAT, module, Vec::new()).await?;
+        if steps.is_empty() {
+            return Ok(());
+        }
         tracing::info!(module, ?steps, "copied the settings");
         let detail = String::from_iter(steps.join("; ").chars().take(NOTE_CHARACTERS_MAX));
         let note = Note::new(

@@ -1,5 +1,6 @@
 //! `skcli module match`.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use api::plan::{Line, Plan};
@@ -7,11 +8,13 @@ use api::v1::{ChangeReply, MatchRequest};
 use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use protect::accounts::Names;
 use protect::fallback::EndReversal;
+use protect::files::{Choice, Held};
 use protect::inventory::Inspect;
 use protect::logins::{LoginPlan, Occasion};
 use protect::standby::Adjust;
 
 use super::adjustment::{Adjustment, Numbers};
+use super::copying::{chosen_paths, paths};
 use super::{joined, logins};
 use crate::core::cluster::maintenance::JsonDocument as _;
 use crate::core::cluster::owners::{Owners, Verdict, accounts_of};
@@ -92,23 +95,36 @@ pub(super) async fn run(
         } else {
             found[0].iter().map(|it| (it.1, it.2.clone())).collect()
         },
+        module: module.clone(),
         ..Inspect::default()
     };
-    let plan = || {
+    let choice = choice_of(&request)?;
+    let plan = async || {
         let numbers = if is_to_primary {
             Numbers::OfOwners
         } else {
             Numbers::Except(&right_on_target)
         };
-        Adjustment::plan(&member, WHAT, servers, wanted.clone(), numbers)
+        let mut adjustment =
+            Adjustment::plan(&member, WHAT, servers, wanted.clone(), numbers).await?;
+        adjustment.choose(&choice);
+        Ok::<_, Refusal>(adjustment)
     };
     let mut adjustment = plan().await?;
     let reverse = plan_accounts(&member, [target, source], &right_on_target).await?;
     adjustment.require_software(WHAT)?;
-    require_safe(&adjustment, &request, joined_late(&state, &record, source))?;
-    let joined_unix_ms = joined_late(&state, &record, target).unwrap_or(i64::MAX);
-    let is_edited =
-        adjustment.unchanged_on_target(joined_unix_ms) != adjustment.unchanged_on_target(i64::MAX);
+    require_numbers(&adjustment)?;
+    require_covered(&request, |path| adjustment.covers(path))?;
+    let route = adjustment.route(&member, WHAT, module);
+    if request.from.is_empty() || caller == Caller::Join {
+        route.require_sound(&adjustment.files)?;
+    }
+    if request.from.is_empty() && joined_late(&state, &record, source).is_some() {
+        refuse_defaults(&adjustment, module)?;
+    }
+    route.require_decided(&adjustment.files)?;
+    let is_edited = joined_late(&state, &record, target)
+        .is_some_and(|joined_unix_ms| adjustment.replaces_edit_since(joined_unix_ms));
     if caller == Caller::Join
         && (is_edited || reverse.as_ref().is_some_and(|it| !it.steps().is_empty()))
     {
@@ -137,7 +153,8 @@ pub(super) async fn run(
             )
         }));
     }
-    let is_chosen = caller == Caller::Operator && !request.from.is_empty();
+    let is_chosen = caller == Caller::Operator && choice == Choice::All;
+    let is_whole = request.files.is_empty();
     if is_chosen && wanted.matching.follows {
         steps.push(format!(
             "the settings of {} count as the current ones, also if they were reverted",
@@ -149,16 +166,15 @@ pub(super) async fn run(
     } else {
         Occasion::Choice
     };
-    let people = match wanted.matching.has_logins {
+    let people = match wanted.matching.has_logins && is_whole {
         true => logins::plan(&member, servers, occasion).await?,
         false => LoginPlan::default(),
     };
     steps.extend(logins::steps(&people, &adjustment.target.name));
-    let new_servers = Vec::from_iter(
-        servers
-            .into_iter()
-            .filter(|it| wanted.matching.follows && is_unmatched(&state, &record, *it)),
-    );
+    let new_servers =
+        Vec::from_iter(servers.into_iter().filter(|it| {
+            wanted.matching.follows && is_whole && is_unmatched(&state, &record, *it)
+        }));
     steps.extend(
         new_servers
             .iter()
@@ -166,6 +182,10 @@ pub(super) async fn run(
     );
     let risk_of_logins = logins::risk(&people, &adjustment.target.name).map(Line::risk);
     if steps.is_empty() {
+        if !request.dry_run && !adjustment.has_files() {
+            // Equal files become the state on which the servers have agreed.
+            route.copy(adjustment.files).await?;
+        }
         let line = risk_of_logins.unwrap_or_else(|| {
             Line::info(format!(
                 "the accounts and configuration files of {module} match"
@@ -314,36 +334,50 @@ fn direction(
         })
 }
 
-pub(super) fn require_safe(
-    adjustment: &Adjustment,
+/// What the options of the command decide.
+pub(super) fn choice_of(request: &MatchRequest) -> Result<Choice, Refusal> {
+    match (request.from.is_empty(), request.files.is_empty()) {
+        (true, true) => Ok(Choice::None),
+        (false, true) => Ok(Choice::All),
+        (false, false) => Ok(Choice::Paths(chosen_paths(WHAT, &request.files)?)),
+        (true, false) => Err(
+            Refusal::invalid(WHAT, "--file needs the server whose version stays").next(format!(
+                "skcli module match {} --from SERVER --file PATH",
+                request.module
+            )),
+        ),
+    }
+}
+
+pub(super) fn require_covered(
     request: &MatchRequest,
-    source_joined_unix_ms: Option<i64>,
+    is_covered: impl Fn(&Path) -> bool,
 ) -> Result<(), Refusal> {
-    let (module, source, target) = (
-        &request.module,
-        &adjustment.source.name,
-        &adjustment.target.name,
+    let module = &request.module;
+    match request
+        .files
+        .iter()
+        .find(|file| !is_covered(Path::new(file)))
+    {
+        Some(file) => Err(
+            Refusal::invalid(WHAT, format!("{module} does not copy {file}"))
+                .next(format!("skcli module config {module}    # lists its files")),
+        ),
+        None => Ok(()),
+    }
+}
+
+/// The defaults of a replacement have no record, so they are in conflict with the edited files of the surviving server.
+fn refuse_defaults(adjustment: &Adjustment, module: &str) -> Result<(), Refusal> {
+    let (source, target) = (&adjustment.source.name, &adjustment.target.name);
+    let held = adjustment.files.held.iter();
+    let conflicts = Vec::from_iter(held.filter(|(_, why)| **why == Held::Conflict));
+    if conflicts.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "the primary {source} joined the cluster later, and may still have the default version of {}",
+        paths(conflicts.into_iter().map(|(path, _)| path))
     );
-    require_numbers(adjustment)?;
-    // The defaults of a replacement are newer than the edited files of the surviving server, so they look like an edit.
-    let defaults = source_joined_unix_ms
-        .map(|it| adjustment.unchanged_on_target(it))
-        .unwrap_or_default();
-    if request.from.is_empty() && !defaults.is_empty() {
-        let why = format!(
-            "the primary {source} joined the cluster later, and may still have the default version of {}",
-            joined(defaults.iter().map(|it| it.display()))
-        );
-        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {target}    # if {source} has the defaults; use --from {source} if you edited the files there. Both show the differences first")));
-    }
-    // After a failover, the last edit is on the standby.
-    let newer = adjustment.newer_on_target();
-    if request.from.is_empty() && !newer.is_empty() {
-        let why = format!(
-            "the standby {target} has the more recent change of {}",
-            joined(newer.iter().map(|it| it.display()))
-        );
-        return Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {source}    # if {target} is new, or to undo a faulty edit there; use --from {target} to keep the edit. Both show the differences first")));
-    }
-    Ok(())
+    Err(Refusal::not_now(WHAT, why).next(format!("skcli module match {module} --from {target}    # if {source} has the defaults; use --from {source} if you edited the files there. Both show the differences first")))
 }

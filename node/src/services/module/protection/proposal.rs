@@ -79,6 +79,7 @@ impl Proposal {
             matching: matching::of(package.configuration()).unwrap_or_default(),
             owners: application.owners.clone(),
             links: application.links.clone(),
+            module: request.module.clone(),
             units: application.guarded.clone(),
             directories: application
                 .replicated

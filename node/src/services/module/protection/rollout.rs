@@ -1,7 +1,6 @@
 //! Brings the content and the settings of a farm's source to its other servers, one at a time.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::peer::v1::Verb;
@@ -11,17 +10,15 @@ use protect::accounts::{Kind, Names};
 use protect::application::Application;
 use protect::coverage::Coverage;
 use protect::discovery::AwaitStart;
-use protect::fallback::{FindFallback, StoreFallback};
 use protect::farm::{FarmFiles, MarkLoaded, ObserveFarm, Reload};
-use protect::files::content::{
-    BATCH_FILES, BeginCopy, CopyPlan, ListContent, MarkShared, ReadContent, WriteContent,
-};
+use protect::files::{Choice, Comparison, ListContent, Scope, Set};
 use protect::inventory::Inspect;
 use protect::standby::Adjust;
 use protect::task::Task;
 
 use super::abridged;
 use super::adjustment::{Adjustment, Numbers};
+use super::copying::{Route, paths};
 use crate::core::cluster::farm_source::{FarmSource, Rejected, is_held};
 use crate::core::cluster::maintenance::Maintenance;
 use crate::daemon::Daemon;
@@ -47,8 +44,10 @@ pub(in crate::services) struct Rollout {
     matching: Matching,
     source: ServerId,
     author: String,
-    /// An operator has asked for it, so the own changes of the other servers are saved and replaced.
-    pub(super) replaces: bool,
+    /// With [`Choice::All`], an operator has asked for it, so the own changes of the other servers are saved and replaced.
+    pub(super) choice: Choice,
+    /// The operator has named the source, which is therefore followed even if it looks damaged.
+    pub(super) is_confirmed: bool,
 }
 
 /// The result of [`Rollout::run`].
@@ -59,10 +58,6 @@ pub(in crate::services) struct Progress {
     pub(in crate::services) is_behind: bool,
     /// The first reason why a server was left out.
     pub(in crate::services) obstacle: Option<Refusal>,
-}
-
-fn paths<'a>(all: impl IntoIterator<Item = &'a PathBuf>) -> String {
-    abridged(all.into_iter().map(|it| it.display()), PATHS_SHOWN_MAX)
 }
 
 impl Rollout {
@@ -80,7 +75,36 @@ impl Rollout {
             matching: Coverage::of(configuration).matching,
             source,
             author: author.to_owned(),
-            replaces: false,
+            choice: Choice::None,
+            is_confirmed: false,
+        }
+    }
+
+    fn replaces(&self) -> bool {
+        self.choice == Choice::All
+    }
+
+    /// A new server has only the defaults of the application.
+    fn choice_for(&self, target: ServerId) -> &Choice {
+        match self.choice {
+            Choice::None if is_held(&self.member.state(), &self.module, target) => &Choice::All,
+            Choice::None | Choice::All | Choice::Paths(_) => &self.choice,
+        }
+    }
+
+    fn route(&self, target: ServerId) -> Route<'_> {
+        Route {
+            member: &self.member,
+            what: WHAT,
+            module: self.module.as_str(),
+            servers: [self.source, target],
+        }
+    }
+
+    fn require_sound(&self, target: ServerId, files: &Comparison) -> Result<(), Refusal> {
+        match self.is_confirmed {
+            true => Ok(()),
+            false => self.route(target).require_sound(files),
         }
     }
 
@@ -128,20 +152,24 @@ impl Rollout {
         // New settings may name new content.
         for target in self.targets() {
             let copied = async {
-                let mut theirs = self.observe(target).await?;
-                // The target must learn of a new volume even if that has the same files, or its unmount would look like their removal.
-                if theirs.content != ours.content
-                    || !ours.volumes.is_subset(&theirs.source_volumes)
-                    || is_held(&self.member.state(), &self.module, target)
-                {
-                    let plan = self.copy_content(target, false).await?;
-                    progress.steps.extend(self.content_steps(target, &plan));
-                    progress.obstacle = progress
-                        .obstacle
-                        .take()
-                        .or(self.refuse_own(target, &plan.kept).err());
-                    theirs = self.observe(target).await?;
+                let (theirs, route) = (self.observe(target).await?, self.route(target));
+                route
+                    .share_starts([&ours.starts, &theirs.starts], false)
+                    .await?;
+                let mut undecided = None;
+                if !ours.content_standing.agrees_with(&theirs.content_standing) {
+                    let (steps, held) = self.copy_content(target, false).await?;
+                    progress.steps.extend(steps);
+                    undecided = held;
                 }
+                if !ours
+                    .settings_standing
+                    .agrees_with(&theirs.settings_standing)
+                {
+                    let has_edits = ours.settings != theirs.settings;
+                    undecided = undecided.or(self.record_settings(target, has_edits).await?);
+                }
+                progress.obstacle = progress.obstacle.take().or(undecided);
                 Ok::<_, Refusal>(theirs)
             };
             match Box::pin(copied).await {
@@ -155,27 +183,6 @@ impl Rollout {
                 }
             }
         }
-        let servers = self
-            .member
-            .state()
-            .farm(&self.module)
-            .map(|it| it.servers.len());
-        if progress.obstacle.is_none()
-            && servers == Some(ready.len() + 1)
-            && ready.iter().all(|it| it.1.content == ours.content)
-            && let Ok(observed) = self.observation()
-        {
-            progress.obstacle = self
-                .on(
-                    self.source,
-                    MarkShared {
-                        observed,
-                        digest: ours.content,
-                    },
-                )
-                .await
-                .err();
-        }
         ready.retain(|(target, theirs)| {
             !theirs.is_loaded
                 || theirs.settings != ours.settings
@@ -187,7 +194,7 @@ impl Rollout {
             FarmSource::of(&self.member.state(), &self.module).and_then(|it| it.rejected);
         match rejected
             .clone()
-            .filter(|it| it.settings == settings && progress.is_behind && !self.replaces)
+            .filter(|it| it.settings == settings && progress.is_behind && !self.replaces())
         {
             Some(it) => progress.obstacle = Some(Refusal::not_now(WHAT, it.why).next(it.next)),
             None if copies_settings => {
@@ -225,7 +232,6 @@ impl Rollout {
         self.require_complete(ours)?;
         let mut expected = ours.running.clone();
         if !ours.is_loaded {
-            self.keep_fallback(self.source).await?;
             // The change may close a port.
             expected.listeners.clear();
             self.load(self.source, ours, ours, expected).await?;
@@ -252,7 +258,7 @@ impl Rollout {
     /// Refuses settings that would fail elsewhere, or that are not the ones which the operator has written.
     pub(super) fn require_complete(&self, ours: &FarmFiles) -> Result<(), Refusal> {
         let (module, source) = (&self.module, self.member.name_of(self.source));
-        if let Some(saved) = ours.reverted.as_ref().filter(|_| !self.replaces) {
+        if let Some(saved) = ours.reverted.as_ref().filter(|_| !self.replaces()) {
             let why = format!(
                 "{source} did not start with its newer settings, and has saved them in {}",
                 saved.display()
@@ -278,21 +284,6 @@ impl Rollout {
         Ok(())
     }
 
-    fn refuse_own(&self, target: ServerId, own: &[PathBuf]) -> Result<(), Refusal> {
-        if own.is_empty() || self.replaces {
-            return Ok(());
-        }
-        let [source, target] = [self.source, target].map(|it| self.member.name_of(it));
-        let why = format!(
-            "{target} has changed {}, but only the changes of {source} are copied",
-            paths(own)
-        );
-        Err(Refusal::not_now(WHAT, why).next(format!(
-            "skcli module match {}    # saves and replaces those files",
-            self.module
-        )))
-    }
-
     /// Files are written with the names of their owners, so the accounts only have to exist.
     async fn plan(
         &self,
@@ -316,6 +307,17 @@ impl Rollout {
         target: ServerId,
         found: &Application,
     ) -> Result<Adjustment, Refusal> {
+        let adjustment = self.compare_settings(target, found).await?;
+        adjustment.require_software(WHAT)?;
+        self.require_sound(target, &adjustment.files)?;
+        Ok(adjustment)
+    }
+
+    async fn compare_settings(
+        &self,
+        target: ServerId,
+        found: &Application,
+    ) -> Result<Adjustment, Refusal> {
         let mut matching = self.matching.clone();
         let users = std::mem::take(&mut matching.accounts)
             .into_iter()
@@ -324,82 +326,91 @@ impl Rollout {
             matching,
             links: found.links.clone(),
             directories: found.local_directories.iter().cloned().collect(),
+            module: self.module.to_string(),
             ..Inspect::default()
         };
-        let adjustment = self
-            .plan(
-                target,
-                wanted,
-                &users.chain(found.other_accounts.clone()).collect(),
-            )
-            .await?;
-        adjustment.require_software(WHAT)?;
+        let owners = users.chain(found.other_accounts.clone()).collect();
+        let mut adjustment = self.plan(target, wanted, &owners).await?;
+        adjustment.choose(self.choice_for(target));
         Ok(adjustment)
     }
 
+    /// Records the settings that are equal. Edited files wait for their rollout, but a change of directories needs no reload.
+    /// Returns what an operator must decide.
+    async fn record_settings(
+        &self,
+        target: ServerId,
+        has_edits: bool,
+    ) -> Result<Option<Refusal>, Refusal> {
+        let route = self.route(target);
+        let mut adjustment = self
+            .compare_settings(target, &Application::default())
+            .await?;
+        let obstacle = self
+            .require_sound(target, &adjustment.files)
+            .and_then(|()| route.require_decided(&adjustment.files));
+        if has_edits || obstacle.is_err() || !adjustment.accounts.ensured.is_empty() {
+            adjustment.files.postpone();
+        }
+        route.copy(adjustment.files).await?;
+        Ok(obstacle.err())
+    }
+
+    /// Returns the steps, and what an operator must decide.
     pub(super) async fn copy_content(
         &self,
         target: ServerId,
         is_dry_run: bool,
-    ) -> Result<CopyPlan, Refusal> {
-        let wanted = self
-            .on(self.source, ListContent(self.matching.clone()))
-            .await?;
-        let parents = self.matching.content.iter().filter_map(|it| it.parent());
-        let directories = Inspect {
-            directories: parents.map(Into::into).collect(),
-            ..Inspect::default()
+    ) -> Result<(Vec<String>, Option<Refusal>), Refusal> {
+        let list = |server| {
+            let task = ListContent {
+                module: self.module.to_string(),
+                matching: self.matching.clone(),
+            };
+            self.on(server, task)
         };
-        let preparation = self.plan(target, directories, &wanted.owners()).await?;
-        if !is_dry_run && (preparation.has_new_directories() || !preparation.steps().is_empty()) {
-            preparation
-                .apply(&self.member, WHAT, self.module.as_str(), Vec::new())
-                .await?;
+        let (ours, theirs) = tokio::try_join!(list(self.source), list(target))?;
+        let comparison = Comparison::new(
+            &Scope::of(Set::Content, &self.matching),
+            ours.of(self.source.0),
+            theirs.of(target.0),
+            self.choice_for(target),
+        );
+        self.require_sound(target, &comparison)?;
+        let (route, steps) = (self.route(target), self.content_steps(target, &comparison));
+        let undecided = route.require_decided(&comparison).err();
+        if !is_dry_run {
+            if comparison.update.paths().next().is_some() {
+                let owners = comparison.update.written.owners();
+                let accounts = self.plan(target, Inspect::default(), &owners).await?;
+                if !accounts.steps().is_empty() {
+                    let module = self.module.as_str();
+                    accounts
+                        .apply(&self.member, WHAT, module, Vec::new())
+                        .await?;
+                }
+            }
+            route.copy(comparison).await?;
         }
-        let backup = backup_directory();
-        let begin = |removes| BeginCopy {
-            removes,
-            module: self.module.to_string(),
-            matching: self.matching.clone(),
-            wanted: wanted.clone(),
-            replaces: self.replaces,
-            backup: backup.clone(),
-            is_dry_run,
-        };
-        let plan = self.on(target, begin(false)).await?;
-        let (mut rest, mut offset) = (&plan.needed[..], 0);
-        while !is_dry_run && !rest.is_empty() {
-            let batch = rest.iter().take(BATCH_FILES);
-            let files = batch
-                .map_while(|it| Some((it.clone(), wanted.files.get(it)?.clone())))
-                .collect();
-            let parts = self.on(self.source, ReadContent { files, offset }).await?;
-            let Some(last) = parts.last() else { break };
-            offset = last.next_offset.unwrap_or(0);
-            rest = rest
-                .get(parts.iter().filter(|it| it.next_offset.is_none()).count()..)
-                .unwrap_or_default();
-            self.on(target, WriteContent(parts)).await?;
-        }
-        if !is_dry_run && !plan.removed.is_empty() {
-            self.on(target, begin(true)).await?;
-        }
-        Ok(plan)
+        Ok((steps, undecided))
     }
 
-    pub(super) fn content_steps(&self, target: ServerId, plan: &CopyPlan) -> Vec<String> {
+    fn content_steps(&self, target: ServerId, comparison: &Comparison) -> Vec<String> {
         let [source, target] = [self.source, target].map(|it| self.member.name_of(it));
+        let removed = BTreeSet::from_iter(&comparison.update.removed);
+        let mut copied = comparison.update.notable_paths();
+        copied.retain(|path| !removed.contains(path));
         let lists = [
-            (&plan.needed, format!("copied from {source}")),
-            (&plan.removed, "removed".to_owned()),
+            (copied, format!("copied from {source}")),
+            (Vec::from_iter(removed), "removed".to_owned()),
             (
-                &plan.saved,
+                Vec::from_iter(&comparison.overruled),
                 "saved below /var/lib/sidekick/replaced".to_owned(),
             ),
         ];
-        let steps = lists.iter().filter(|it| !it.0.is_empty());
+        let steps = lists.into_iter().filter(|(all, _)| !all.is_empty());
         steps
-            .map(|(all, action)| format!("on {target}, content is {action}: {}", paths(*all)))
+            .map(|(all, action)| format!("on {target}, content is {action}: {}", paths(all)))
             .collect()
     }
 
@@ -411,8 +422,7 @@ impl Rollout {
         expected: Application,
     ) -> Result<Vec<String>, Refusal> {
         let (module, name) = (self.module.as_str(), self.member.name_of(target));
-        let differs = |it: &&PathBuf| ours.settings.get(*it) != theirs.settings.get(*it);
-        if let Some(saved) = theirs.reverted.as_ref().filter(|_| !self.replaces) {
+        if let Some(saved) = theirs.reverted.as_ref().filter(|_| !self.replaces()) {
             let why = format!(
                 "{name} did not start with these settings, and has saved them in {}",
                 saved.display()
@@ -421,13 +431,10 @@ impl Rollout {
                 "skcli module match {module}    # after fixing them on the source"
             )));
         }
-        self.refuse_own(
-            target,
-            &Vec::from_iter(theirs.edited.iter().filter(differs).cloned()),
-        )?;
         let adjustment = self.plan_settings(target, &Application::default()).await?;
+        self.route(target).require_decided(&adjustment.files)?;
         let (source, former) = (&adjustment.source.has, &adjustment.target.has);
-        if !self.replaces && source.software.versions != former.software.versions {
+        if !self.replaces() && source.software.versions != former.software.versions {
             let why = format!("{name} has other versions of the packages");
             return Err(Refusal::not_now(WHAT, why).next(format!(
                 "skcli module match {module}    # unless you are about to update it"
@@ -441,14 +448,11 @@ impl Rollout {
         }
         let undo = Adjust {
             module: module.to_owned(),
-            update: former
-                .snapshot
-                .update_for(&source.snapshot, &self.matching.files),
+            update: adjustment.files.undo.clone(),
             backup: backup_directory(),
             ..Adjust::default()
         };
         let mut steps = adjustment.steps();
-        self.keep_fallback(target).await?;
         adjustment
             .apply(&self.member, WHAT, module, Vec::new())
             .await?;
@@ -470,19 +474,6 @@ impl Rollout {
             steps.push(format!("{name} may run {module} from now on"));
         }
         Ok(steps)
-    }
-
-    /// A reload may accept settings with which the next start fails.
-    async fn keep_fallback(&self, server: ServerId) -> Result<(), Refusal> {
-        let (module, matching) = (self.module.to_string(), self.matching.clone());
-        let find = FindFallback {
-            module: module.clone(),
-            matching,
-        };
-        match self.on(server, find).await? {
-            Some(fallback) => self.on(server, StoreFallback { module, fallback }).await,
-            None => Ok(()),
-        }
     }
 
     /// Makes the application on `server`, whose state was `theirs`, use the settings of `ours`. It must then have the ports of `expected`.

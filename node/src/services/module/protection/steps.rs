@@ -125,7 +125,7 @@ impl Runner {
                     module,
                     from: member.name_of(peer),
                     author: self.plan.author.clone(),
-                    dry_run: false,
+                    ..MatchRequest::default()
                 };
                 self.memory.lines = matching::run(Arc::clone(daemon), request, Caller::Join)
                     .await?

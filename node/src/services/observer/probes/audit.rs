@@ -72,13 +72,9 @@ struct Memory {
     missing: BTreeSet<PathBuf>,
     /// The digest of the settings, and when it was first seen.
     settings: Option<([u8; 32], Instant)>,
-    /// The last digest of the settings that the standby had too.
-    agreed: Option<[u8; 32]>,
-    /// The digest of the fallback that this standby has.
-    fallback: Option<(ServerId, [u8; 32])>,
     /// The result depends on the standby, and so may change without an event here.
     needs_standby: bool,
-    /// The settings were due to be copied, and were not.
+    /// The servers did not agree on the settings, although these were due to be copied or need an operator.
     was_refused: bool,
     /// The directories of temporary files that this standby has.
     scratch: Option<(ServerId, BTreeSet<PathBuf>)>,
@@ -126,7 +122,8 @@ impl Auditor {
                 .cloned(),
         );
         let follows = matching.follows || matching.has_logins;
-        if !follows && !input.has_units && activity.opened.is_empty() && activity.read.is_empty() {
+        let has_settings = input.has_units || !matching.files.is_empty();
+        if !follows && !has_settings && activity.opened.is_empty() && activity.read.is_empty() {
             *self = Auditor::default();
             return None;
         }
@@ -293,9 +290,6 @@ impl Round {
                 result.differing_logins =
                     logins::copy(&member, [member.id(), standby], Occasion::Routine).await?;
             }
-            if ours.settings == theirs.settings {
-                self.memory.agreed = Some(ours.settings);
-            }
             if let Err(refusal) = self.create_scratch(standby).await {
                 result.incomplete = Some(Unknown.with(format!(
                     "the standby may lack a directory for temporary files: {}",
@@ -304,9 +298,7 @@ impl Round {
             }
             // The surveys report what stays different.
             if matching.follows
-                && self.proven == Some(ours.settings)
-                && ours.reverted.is_none()
-                && let Err(refusal) = self.follow(standby, &ours, &theirs).await
+                && let Err(refusal) = self.follow(standby, [&ours, &theirs], result).await
             {
                 self.memory.was_refused = true;
                 if !was_refused {
@@ -317,6 +309,16 @@ impl Round {
                     );
                 }
             }
+        }
+        // `skcli module match` needs the agreed state too, in order to tell which server has edited a file.
+        if !matching.follows
+            && !matching.files.is_empty()
+            && ours.standing.is_some_and(|standing| !standing.is_recorded)
+            && let Some(standby) = self.standby
+        {
+            self.memory.needs_standby = true;
+            // The surveys report the differences and the failures.
+            let _ = self.follower(standby).compare(None).await;
         }
         let additions = Addition::outermost(additions).into_iter().take(PLACES_MAX);
         (result.unprotected, result.additions) = additions
@@ -348,21 +350,34 @@ impl Round {
     async fn follow(
         &mut self,
         standby: ServerId,
-        ours: &Audited,
-        theirs: &Audited,
+        [ours, theirs]: [&Audited; 2],
+        result: &mut SettingsAudit,
     ) -> Result<(), Refusal> {
+        // A standby of release 0.4 keeps no records.
+        let Some((here, there)) = ours.standing.zip(theirs.standing) else {
+            return Ok(());
+        };
         let follower = self.follower(standby);
-        let stored = self
-            .memory
-            .fallback
-            .filter(|it| it.0 == standby)
-            .map(|it| it.1);
-        if ours.settings != theirs.settings {
-            follower.copy(ours.settings, self.memory.agreed).await?;
-            self.memory.agreed = Some(ours.settings);
-        } else if stored != Some(ours.settings) {
-            self.memory.fallback = Some((standby, follower.store_fallback(stored).await?));
+        // The standby needs the fallback before it gets an edit that may be faulty.
+        follower
+            .share_starts([&ours.starts, &theirs.starts])
+            .await?;
+        if here.agrees_with(&there) {
+            return Ok(());
         }
+        let proven = self
+            .proven
+            .filter(|digest| *digest == ours.settings && ours.reverted.is_none());
+        let obstacle = Box::pin(follower.compare(proven)).await?;
+        self.memory.was_refused =
+            obstacle.is_some() || proven.is_some() && ours.settings != theirs.settings;
+        result.held = obstacle.map(|refusal| AdvisedResult {
+            result: Some(Failed.with(refusal.why())),
+            next: match refusal.next_command() {
+                "" => format!("skcli module match {}", self.request.module),
+                next => next.to_owned(),
+            },
+        });
         Ok(())
     }
 }

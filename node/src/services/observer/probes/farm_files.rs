@@ -11,6 +11,7 @@ use module::Configuration;
 use protect::coverage::{Addition, Coverage};
 use protect::fallback::TRIAL;
 use protect::farm::Digests;
+use protect::files::Standing;
 use tokio::time::{Instant, sleep_until};
 use watcher::Query;
 
@@ -157,8 +158,7 @@ async fn watch(
 /// A change of these makes a rollout due.
 #[derive(PartialEq)]
 struct Causes {
-    content: [u8; 32],
-    volumes: BTreeSet<PathBuf>,
+    standings: [Standing; 2],
     settings: Digests,
     copies_settings: bool,
     is_loaded: bool,
@@ -253,8 +253,7 @@ impl Source {
                 .is_some_and(|it| began - it.1 >= TRIAL);
         let pause = if is_settled { pause } else { INTERVAL };
         let causes = Causes {
-            content: ours.content,
-            volumes: ours.volumes.clone(),
+            standings: [ours.content_standing, ours.settings_standing],
             settings: ours.settings.clone(),
             copies_settings: is_settled,
             is_loaded: ours.is_loaded,

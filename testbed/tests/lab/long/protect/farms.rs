@@ -123,10 +123,7 @@ fn a_web_server_becomes_a_farm(package: &str, unit: &str, file: &str, only_on_s1
     site.run("s1", "cp -a /var/www/media/. /srv/disk; mount --bind /srv/disk /var/www/media; mkdir /run/below; mount --bind /var/www /run/below; rm /run/below/media/photo; umount /run/below");
     site.wait_healthy();
     site.run("s1", "umount /var/www/media");
-    site.wait_reported(
-        "s1",
-        "/var/www/media has files, but is empty or unmounted on the source",
-    );
+    site.wait_reported("s1", "the file system at /var/www/media is not mounted");
     site.run("s2", "test -s /var/www/media/photo");
     site.run(
         "s1",

@@ -1,0 +1,132 @@
+use std::fs;
+
+use super::*;
+
+#[test]
+fn only_an_exit_with_an_error_is_a_failure_to_start() {
+    use State::*;
+    for (properties, expected) in [
+        ("ActiveState=active Type=notify", Some(Started)),
+        ("ActiveState=active Type=simple", Some(Starting)),
+        ("ActiveState=inactive Result=success", None),
+        ("ActiveState=inactive LoadState=bad-setting", Some(Failed)),
+        ("ActiveState=failed Result=resources", Some(Failed)),
+        ("ActiveState=failed Result=protocol", Some(Failed)),
+        (
+            "ActiveState=failed Result=exit-code ExecMainCode=1 ExecMainStatus=1",
+            Some(Failed),
+        ),
+        (
+            "ActiveState=activating Result=exit-code ExecMainCode=1 ExecMainStatus=203",
+            Some(Failed),
+        ),
+        (
+            "ActiveState=failed Result=exit-code ExecMainCode=1 ExecMainStatus=137",
+            Some(Interrupted),
+        ),
+        (
+            "ActiveState=failed Result=start-limit-hit ExecMainCode=2 ExecMainStatus=9",
+            Some(Interrupted),
+        ),
+        ("ActiveState=failed Result=signal", Some(Interrupted)),
+        ("ActiveState=failed Result=core-dump", Some(Interrupted)),
+        ("ActiveState=failed Result=oom-kill", Some(Interrupted)),
+        ("ActiveState=failed Result=timeout", Some(Interrupted)),
+    ] {
+        let unit = Unit::parse(&properties.replace(' ', "\n"));
+        assert_eq!(
+            state_of(&unit, Duration::ZERO, || false),
+            expected,
+            "{properties}"
+        );
+    }
+    let simple = Unit::parse("ActiveState=active\nType=simple");
+    assert_eq!(state_of(&simple, Duration::ZERO, || true), Some(Started));
+    assert_eq!(state_of(&simple, SETTLED_AFTER, || false), Some(Started));
+}
+
+struct Server {
+    root: tempfile::TempDir,
+    matching: Matching,
+}
+
+impl Server {
+    fn new() -> Server {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("var/lib/sidekick/modules/shop")).unwrap();
+        fs::create_dir(root.path().join("etc")).unwrap();
+        let matching = Matching {
+            files: [root.path().join("etc/main")].into(),
+            follows: true,
+            ..Matching::default()
+        };
+        Server { root, matching }
+    }
+
+    fn write(&self, text: &str) -> Digest {
+        fs::write(self.root.path().join("etc/main"), text).unwrap();
+        digest(&self.settings())
+    }
+
+    fn settings(&self) -> Snapshot {
+        current(self.root.path(), "shop", &self.matching, None).unwrap()
+    }
+
+    fn see(&self, run: &str, state: State, age: Duration) -> Known {
+        let part = Part {
+            run: run.to_owned(),
+            state,
+            age,
+            sees: None,
+        };
+        record(
+            self.root.path(),
+            "shop",
+            &self.matching,
+            &self.settings(),
+            &[part],
+        )
+        .unwrap()
+    }
+}
+
+#[test]
+fn the_fallback_is_the_set_of_the_start_and_not_a_later_edit() {
+    let server = Server::new();
+    let first = server.write("first");
+    assert!(
+        server
+            .see("1", State::Starting, Duration::ZERO)
+            .started
+            .is_empty()
+    );
+    let known = server.see("1", State::Started, Duration::ZERO);
+    assert_eq!((known.started, known.fallback), (vec![first], None));
+    server.write("typo");
+    for _ in 0..2 {
+        let known = server.see("1", State::Started, SETTLED_AFTER);
+        assert_eq!((known.started, known.fallback), (vec![first], Some(first)));
+    }
+    let known = server.see("2", State::Failed, Duration::ZERO);
+    assert_eq!((known.started, known.fallback), (vec![first], Some(first)));
+}
+
+#[test]
+fn regression_a_file_that_is_edited_or_removed_after_a_start_is_not_proven() {
+    let server = Server::new();
+    server.write("edited within the last ten seconds");
+    assert_eq!(
+        server.see("1", State::Started, SETTLED_AFTER).fallback,
+        None
+    );
+    fs::remove_file(server.root.path().join("etc/main")).unwrap();
+    let known = server.see("2", State::Started, SETTLED_AFTER);
+    assert_eq!((known.started, known.fallback), (Vec::new(), None));
+}
+
+#[test]
+fn the_starts_of_0_5_are_read() {
+    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/0.5"));
+    let starts = Starts::edit(root, "shop", |_| Ok(false)).unwrap();
+    assert_eq!((starts.started, starts.runs.len()), (vec![[7; 32]], 1));
+}
