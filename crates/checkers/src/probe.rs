@@ -3,6 +3,7 @@
 mod address;
 mod connections;
 mod custom;
+mod following;
 mod health_url;
 mod host;
 mod interface;
@@ -19,6 +20,7 @@ mod unit;
 use crate::look::Look;
 use crate::{Programs, Resources};
 use custom::Custom;
+use following::{Following, Service};
 use host::Host;
 use module::{Checker, Probe};
 use process::Processes;
@@ -62,14 +64,19 @@ pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
         Probe::Tcp {
             host,
             port,
-            protocol: Some(protocol),
-            ..
-        } => Arc::new(
-            protocol::Request::new(host, *port, *protocol, programs())
-                .lenient(checker.is_optional()),
-        ),
-        Probe::Tcp { host, port, .. } => {
-            Arc::new(tcp::Tcp::new(Host::new(host, programs()), *port))
+            protocol,
+            is_optional,
+            follows,
+        } => {
+            let service = Service {
+                protocol: *protocol,
+                is_optional: *is_optional,
+                programs: programs(),
+            };
+            match follows {
+                true => Arc::new(Following::new(service, host, *port)),
+                false => service.at(host, *port),
+            }
         }
         Probe::Ping { host } => Arc::new(ping::Ping::new(Host::new(host, programs()))),
         Probe::Interface { name, address } => Arc::new(interface::Interface::new(

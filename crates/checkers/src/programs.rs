@@ -1,7 +1,8 @@
 //! What checkers need from the daemon.
 
 use async_trait::async_trait;
-use std::net::IpAddr;
+use module::ProbeProtocol;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// A process that the program of a checker has started, and that has not ended.
@@ -50,6 +51,19 @@ pub trait Programs: Send + Sync {
 
     /// Why the virtual address is not here alone, in words that name it; `None`: it is. It must not block.
     fn other_owner(&self, address: IpAddr) -> Option<String>;
+
+    /// Where the units of the module listen for `protocol`, apart from the ports of checkers other than the one for `port`. The best
+    /// address comes first.
+    ///
+    /// # Errors
+    /// Why the units cannot be examined.
+    async fn listeners(
+        &self,
+        _protocol: Option<ProbeProtocol>,
+        _port: u16,
+    ) -> Result<Vec<SocketAddr>, String> {
+        Ok(Vec::new())
+    }
 
     /// False if repeated failures stop the module, which is worse than a crash loop.
     fn retries(&self) -> bool {

@@ -172,6 +172,7 @@ impl Configuration {
         }
         let mut reading = Reading::new(document.notices.clone());
         reading.names.kept.clone_from(kept);
+        reading.is_created_by_protect = document.is_created_by_protect;
         reading.attributes(root, OF_EDITORS)?;
         reading.children(root, &["macro", "service"], &[])?;
         for definition in reading.all(root, "macro") {

@@ -53,6 +53,9 @@ pub use redacted::Redacted;
 pub use shell::shell_words;
 pub use text::{declared_as_utf8, text_of};
 
+/// The first line of each configuration that `skcli protect` has written. The checkers that it wrote there follow the module.
+pub const CREATED_BY_PROTECT: &str = "<!-- Created by skcli protect. -->";
+
 /// Whether an application has chosen `port`. The kernel assigns the others, which differ between two starts.
 #[must_use]
 pub fn is_fixed_port(port: u16) -> bool {

@@ -27,6 +27,8 @@ pub(crate) struct Document {
     pub(crate) root: Element,
     /// Notices on parts before the root that have no effect.
     pub(crate) notices: Vec<Notice>,
+    /// It has the comment [`CREATED_BY_PROTECT`](crate::CREATED_BY_PROTECT).
+    pub(crate) is_created_by_protect: bool,
 }
 
 /// The error for a file that is larger.
@@ -86,7 +88,9 @@ pub(crate) fn parse(text: &str) -> Result<Document, ConfigError> {
                 let text = format!("&{};", &*reference);
                 builder.text(&text, start)?;
             }
-            Event::Eof => return builder.finish(text.len()),
+            Event::Eof => {
+                return builder.finish(text.len(), text.contains(crate::CREATED_BY_PROTECT));
+            }
         }
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use module::Matching;
 use module::template::escaped;
+use module::{CREATED_BY_PROTECT, Matching};
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::Names;
@@ -262,7 +262,7 @@ impl Application {
             ),
         ];
         format!(
-            "<!-- Created by skcli protect. -->\n<safe>\n  <service mode=\"{mode}\">\n{}  </service>\n</safe>\n",
+            "{CREATED_BY_PROTECT}\n<safe>\n  <service mode=\"{mode}\">\n{}  </service>\n</safe>\n",
             sections.concat()
         )
     }
@@ -338,6 +338,10 @@ mod tests {
                 .contains(std::path::Path::new("/srv/site/logs"))
         );
         assert!(text.contains("port_443") && !text.contains("port_81") && !text.contains("<rule"));
+        let follows = |checker: &module::Checker| {
+            matches!(checker.probe, module::Probe::Tcp { follows: true, .. })
+        };
+        assert!(read.watching.checkers.iter().any(follows));
         assert!(module::Configuration::parse(&application.configuration(None)).is_ok());
     }
 

@@ -20,6 +20,7 @@ pub mod guard;
 pub mod guest;
 pub mod host_name;
 pub mod inventory;
+pub mod listeners;
 pub mod logins;
 pub mod mosquitto;
 mod packages;

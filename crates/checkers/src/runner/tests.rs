@@ -352,6 +352,7 @@ fn regression_the_first_look_at_a_port_gives_the_application_time_to_listen() {
             when,
             Probe::Tcp {
                 is_optional: false,
+                follows: false,
                 host,
                 port,
                 protocol: None,
@@ -407,6 +408,7 @@ async fn regression_a_refusal_ends_the_failure_of_the_application() {
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let tcp = |host: &str| Probe::Tcp {
         is_optional: false,
+        follows: false,
         host: host.to_owned(),
         port: socket.local_addr().unwrap().port(),
         protocol: Some(module::ProbeProtocol::Redis),

@@ -1,14 +1,15 @@
 //! `<check>`: ports, hosts, interfaces, addresses, other modules and programs of the package that are looked at again and again.
 
-use super::ProbeProtocol;
 use super::gathering::{Gathering, INTERVAL, TIMEOUT, program_name, resource_name, rule_when_down};
 use super::names::NameUse;
 use super::reading::Reading;
 use super::value::Value;
 use super::watching::{Action, Checker, Probe, ResourceName, When};
+use super::{ProbeProtocol, VirtualAddress};
 use crate::error::{ConfigError, Problem};
 use crate::hosts;
 use crate::xml::Element;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 /// Most witnesses of a split-brain checker.
@@ -37,6 +38,7 @@ const ACTIONS_PRE: &[&str] = &["wait", "noaction"];
 pub(super) fn read(
     element: &Element,
     handle_time: Duration,
+    virtual_addresses: &[VirtualAddress],
     reading: &mut Reading,
     gathering: &mut Gathering,
 ) -> Result<(), ConfigError> {
@@ -52,7 +54,7 @@ pub(super) fn read(
         gathering.add(element.at, checker, rule)
     };
     for tcp in reading.all(element, "tcp") {
-        if let Some(read) = read_tcp(tcp, reading)? {
+        if let Some(read) = read_tcp(tcp, virtual_addresses, reading)? {
             add(tcp, read)?;
         }
     }
@@ -82,7 +84,11 @@ pub(super) fn read(
 type Read = (Checker, Option<(&'static str, Action)>);
 
 /// `None` while its target is empty, as in the modules that SafeKit publishes.
-fn read_tcp(element: &Element, reading: &mut Reading) -> Result<Option<Read>, ConfigError> {
+fn read_tcp(
+    element: &Element,
+    virtual_addresses: &[VirtualAddress],
+    reading: &mut Reading,
+) -> Result<Option<Read>, ConfigError> {
     reading.attributes(
         element,
         &["ident", "when", "action", "protocol", "optional"],
@@ -105,16 +111,47 @@ fn read_tcp(element: &Element, reading: &mut Reading) -> Result<Option<Read>, Co
         return Ok(None);
     }
     let protocol = reading.value(element, "protocol")?;
+    let kind = protocol.as_ref().map_or("port", |value| &value.text);
+    let follows = reading.is_created_by_protect && is_named_by_protect(&resource.id, kind);
+    let mut host = target(to, reading)?;
+    if follows && let Some(present) = successor(&host, virtual_addresses) {
+        let text = format!(
+            "{resource} checks {present}, because {host} is no longer a virtual IP of this module"
+        );
+        reading.notice(to.at, text);
+        host = present.to_string();
+    }
     let probe = Probe::Tcp {
+        follows,
         is_optional: reading
             .value(element, "optional")?
             .map_or(Ok(false), |it| it.on_off())?,
         protocol: protocol.as_ref().map(ProbeProtocol::read).transpose()?,
-        host: target(to, reading)?,
+        host,
         port: port(&reading.needed(to, "port")?)?,
     };
     let checker = timed(resource, when, probe, to, reading)?;
     Ok(Some((checker, action.map(|action| ("t", action)))))
+}
+
+/// Whether `ident` has the form `KIND_NUMBER`, such as `postgresql_5432`.
+fn is_named_by_protect(ident: &str, kind: &str) -> bool {
+    let parts = ident.rsplit_once('_');
+    parts.is_some_and(|(start, port)| start == kind && port.parse::<u16>().is_ok())
+}
+
+/// The address that replaces `host` in a checker of `protect`, or `None` if `host` is still right.
+///
+/// `protect` writes only loopback addresses and the virtual IP, so any other address is a former virtual IP.
+fn successor(host: &str, virtual_addresses: &[VirtualAddress]) -> Option<IpAddr> {
+    let written: IpAddr = host.parse().ok()?;
+    let mut present = virtual_addresses.iter().map(|address| address.addr);
+    if written.is_loopback() || present.clone().any(|address| address == written) {
+        return None;
+    }
+    let first = present.clone().next();
+    let same_family = present.find(|address| address.is_ipv4() == written.is_ipv4());
+    Some(same_family.or(first).unwrap_or(Ipv4Addr::LOCALHOST.into()))
 }
 
 fn read_ping(element: &Element, reading: &mut Reading) -> Result<Read, ConfigError> {

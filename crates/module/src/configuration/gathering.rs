@@ -69,7 +69,13 @@ pub(super) fn read(
         }
     }
     if let Some(check) = reading.optional(service, "check")? {
-        check::read(check, failover.handle_time, reading, &mut gathering)?;
+        check::read(
+            check,
+            failover.handle_time,
+            virtual_addresses,
+            reading,
+            &mut gathering,
+        )?;
     }
     let (classes, period) = (std::mem::take(&mut gathering.classes), failover.period);
     let (mut checkers, mut rules) = gathering.finish();

@@ -26,27 +26,27 @@ pub enum ProbeProtocol {
     Generic,
 }
 
+const NAMES: [(&str, ProbeProtocol); 8] = [
+    ("postgresql", ProbeProtocol::Postgresql),
+    ("mysql", ProbeProtocol::Mysql),
+    ("redis", ProbeProtocol::Redis),
+    ("http", ProbeProtocol::Http),
+    ("smb", ProbeProtocol::Smb),
+    ("nfs", ProbeProtocol::Nfs),
+    ("firebird", ProbeProtocol::Firebird),
+    ("generic", ProbeProtocol::Generic),
+];
+
 impl ProbeProtocol {
+    /// The protocol that `<tcp>` calls `name`.
+    #[must_use]
+    pub fn named(name: &str) -> Option<ProbeProtocol> {
+        let found = NAMES.iter().find(|(known, _)| *known == name);
+        found.map(|(_, protocol)| *protocol)
+    }
+
     pub(super) fn read(value: &Value) -> Result<ProbeProtocol, ConfigError> {
-        let names = [
-            "postgresql",
-            "mysql",
-            "redis",
-            "http",
-            "smb",
-            "nfs",
-            "firebird",
-            "generic",
-        ];
-        Ok(match value.word(&names)? {
-            "postgresql" => ProbeProtocol::Postgresql,
-            "mysql" => ProbeProtocol::Mysql,
-            "redis" => ProbeProtocol::Redis,
-            "http" => ProbeProtocol::Http,
-            "smb" => ProbeProtocol::Smb,
-            "nfs" => ProbeProtocol::Nfs,
-            "firebird" => ProbeProtocol::Firebird,
-            _generic => ProbeProtocol::Generic,
-        })
+        let name = value.word(&NAMES.map(|(name, _)| name))?;
+        Ok(ProbeProtocol::named(name).unwrap_or(ProbeProtocol::Generic))
     }
 }

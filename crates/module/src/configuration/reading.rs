@@ -19,6 +19,7 @@ pub(super) struct Reading {
     macros: BTreeMap<String, (String, Position)>,
     notices: Vec<Notice>,
     pub(super) names: Names,
+    pub(super) is_created_by_protect: bool,
 }
 
 impl Reading {
@@ -28,6 +29,7 @@ impl Reading {
             macros: BTreeMap::new(),
             notices,
             names: Names::default(),
+            is_created_by_protect: false,
         }
     }
 

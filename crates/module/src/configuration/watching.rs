@@ -127,6 +127,9 @@ pub enum Probe {
         /// A closed port is no failure.
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         is_optional: bool,
+        /// `protect` has found this port. While it is closed, the checker uses the one at which the application listens instead.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        follows: bool,
     },
     /// A host answers ICMP echo requests.
     Ping {

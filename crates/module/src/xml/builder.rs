@@ -191,7 +191,11 @@ impl<'a> Builder<'a> {
     }
 
     /// The end of the text, at byte `end`.
-    pub(super) fn finish(mut self, end: usize) -> Result<Document, ConfigError> {
+    pub(super) fn finish(
+        mut self,
+        end: usize,
+        is_created_by_protect: bool,
+    ) -> Result<Document, ConfigError> {
         if let Some(element) = self.open.pop() {
             let problem = Problem::Malformed(Malformed::OpenElement(element.written));
             return Err(ConfigError {
@@ -203,6 +207,7 @@ impl<'a> Builder<'a> {
             Some(root) => Ok(Document {
                 root,
                 notices: self.notices,
+                is_created_by_protect,
             }),
             None => self.fail(end, Problem::Empty { expected: "safe" }),
         }

@@ -4,6 +4,7 @@
 //! would restart it without anybody's wish.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use module::{Checker, Configuration, Package, Probe, When};
 
@@ -108,6 +109,38 @@ pub fn at_new_hosts(old: &[Checker], new: &[Checker], gone: &[String]) -> Vec<Ch
     kept
 }
 
+/// The first checker of `new` that still tests a virtual IP of `old` which `new` lacks, with that address.
+pub fn of_removed_address<'a>(
+    old: &Configuration,
+    new: &'a Configuration,
+) -> Option<(&'a Checker, IpAddr)> {
+    let mut removed = old.addresses();
+    removed.retain(|address| !new.addresses().contains(address));
+    new.watching.checkers.iter().find_map(|checker| {
+        let tested = match &checker.probe {
+            Probe::Tcp { host, .. } | Probe::Ping { host } => {
+                host.split(',').filter_map(|ip| ip.parse().ok()).collect()
+            }
+            Probe::Address { address }
+            | Probe::OwnAddress { address }
+            | Probe::Connections { address } => vec![*address],
+            // These name a subnet, another module, or no address at all.
+            Probe::Interface { .. }
+            | Probe::Module { .. }
+            | Probe::SplitBrain { .. }
+            | Probe::Path { .. }
+            | Probe::Mount { .. }
+            | Probe::Custom { .. }
+            | Probe::Process(_)
+            | Probe::Unit { .. } => Vec::new(),
+        };
+        let address = tested
+            .into_iter()
+            .find(|address| removed.contains(address))?;
+        Some((checker, address))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -146,6 +179,31 @@ mod tests {
             &old,
             &package(&[custom, variable], &[("bin/look", "wrong")])
         ));
+    }
+
+    #[test]
+    fn regression_a_checker_of_a_removed_address_is_found() {
+        let vip = (
+            "<rfs>",
+            "<vip><interface_list><interface><real_interface><virtual_addr addr='10.0.0.100'/></real_interface></interface></interface_list></vip><rfs>",
+        );
+        let old = package(&[vip], &[]);
+        let left = |edits: &[(&str, &str)]| {
+            let new = package(&[&[vip], edits].concat(), &[]);
+            let found = of_removed_address(old.configuration(), new.configuration());
+            found.map(|(checker, address)| format!("{} {address}", checker.resource))
+        };
+        let moved = ("10.0.0.100", "10.0.0.101");
+        assert_eq!(left(&[moved]), None);
+        for (class, to) in [("tcp", "port='1'"), ("ping", ""), ("ip", "")] {
+            let checker =
+                format!("<check><{class} ident='a'><to addr='10.0.0.100' {to}/></{class}>");
+            assert_eq!(left(&[("<check>", &checker)]), None);
+            assert_eq!(
+                left(&[moved, ("<check>", &checker)]),
+                Some(format!("{class}.a 10.0.0.100"))
+            );
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! What checkers need from this daemon: programs of the package, other modules, and the owners of addresses.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,8 +11,9 @@ use async_trait::async_trait;
 use checkers::Started;
 use consensus::state::{Member, ModuleName, Outline, Presence, ServerId};
 use fs_mirror::stream::stats::ReplicationStats;
-use module::Configuration;
+use module::{Configuration, ProbeProtocol};
 use parking_lot::Mutex;
+use protect::listeners::Listeners;
 
 use super::remote::AskServer;
 use crate::agent::app::scripts::environment_of;
@@ -51,6 +52,7 @@ pub(crate) struct ModulePrograms {
     acknowledged: AtomicU64,
     /// That number has not grown since the agent's previous turn, although frames are in flight.
     waits_for_secondary: AtomicBool,
+    listeners: Arc<Mutex<Listeners>>,
 }
 
 impl ModulePrograms {
@@ -74,6 +76,10 @@ impl ModulePrograms {
             needs_lease: AtomicBool::new(true),
             acknowledged: AtomicU64::new(0),
             waits_for_secondary: AtomicBool::new(false),
+            listeners: Arc::new(Mutex::new(Listeners::of(
+                member.paths.root(),
+                configuration,
+            ))),
         })
     }
 
@@ -230,6 +236,22 @@ impl checkers::Programs for ModulePrograms {
                 .members
                 .values()
                 .any(|each| is_place(server, &record, each, me))
+        })
+    }
+
+    async fn listeners(
+        &self,
+        protocol: Option<ProbeProtocol>,
+        port: u16,
+    ) -> Result<Vec<SocketAddr>, String> {
+        let listeners = Arc::clone(&self.listeners);
+        let search = tokio::task::spawn_blocking(move || listeners.lock().find(protocol, port));
+        let found = search.await.map_err(|error| error.to_string())?;
+        found.map_err(|error| {
+            format!(
+                "port {port} is closed, and the ports of the application are unknown: {}",
+                error.why
+            )
         })
     }
 

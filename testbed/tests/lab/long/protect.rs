@@ -1,6 +1,7 @@
 //! `skcli protect` on booted systems, with the distribution's own packages. `--no-capture` shows each command and its output.
 
 mod applications;
+mod checkers;
 mod containers;
 mod copying;
 mod cost;

@@ -140,6 +140,7 @@ fn every_checker_has_its_defaults() {
             When::Prim,
             Probe::Tcp {
                 is_optional: false,
+                follows: false,
                 protocol: None,
                 host: host(),
                 port: 80,
@@ -253,6 +254,7 @@ fn the_attributes_of_a_checker_count() {
         checker.probe,
         Probe::Tcp {
             is_optional: false,
+            follows: false,
             host,
             port: 1,
             protocol: None
@@ -576,4 +578,48 @@ fn a_written_checker_takes_the_place_of_the_one_that_an_address_brings() {
     );
     assert_eq!(watching.checkers.len(), 1);
     assert_eq!(watching.checkers[0].interval, seconds(60));
+}
+
+#[test]
+fn regression_a_checker_of_protect_follows_the_virtual_ip() {
+    let target = |comment: &str, addresses: &str, ident: &str, written: &str| {
+        let addresses = addresses.split_whitespace();
+        let vip = String::from_iter(addresses.map(|ip| format!("<virtual_addr addr='{ip}'/>")));
+        let vip = match vip.is_empty() {
+            true => vip,
+            false => format!(
+                "<vip><interface_list><interface><real_interface>{vip}</real_interface></interface></interface_list></vip>"
+            ),
+        };
+        let text = format!(
+            "{comment}<safe><service mode='mirror'>{vip}<check><tcp ident='{ident}' protocol='redis'><to addr='{written}' port='6379'/></tcp></check></service></safe>"
+        );
+        let (read, _) = crate::Configuration::parse(&text).unwrap();
+        let Probe::Tcp { host, follows, .. } = &read.watching.checkers[0].probe else {
+            panic!("{text}");
+        };
+        (host.clone(), *follows)
+    };
+    // Releases 0.3 and 0.4 wrote this comment.
+    let protect = "<!-- Created by skcli protect. -->\n";
+    for (addresses, written, expected) in [
+        ("10.0.0.9", "10.0.0.9", "10.0.0.9"),
+        ("10.0.0.8", "10.0.0.9", "10.0.0.8"),
+        ("10.0.0.8 10.0.0.9", "10.0.0.9", "10.0.0.9"),
+        ("fd00::8 10.0.0.8", "10.0.0.9", "10.0.0.8"),
+        ("fd00::8", "10.0.0.9", "fd00::8"),
+        ("", "10.0.0.9", "127.0.0.1"),
+        ("10.0.0.8", "127.0.0.1", "127.0.0.1"),
+    ] {
+        let found = target(protect, addresses, "redis_6379", written);
+        assert_eq!(found, (expected.to_owned(), true), "{addresses}");
+    }
+    for (comment, ident) in [
+        (protect, "cache"),
+        (protect, "http_6379"),
+        ("", "redis_6379"),
+    ] {
+        let found = target(comment, "10.0.0.8", ident, "10.0.0.9");
+        assert_eq!(found, ("10.0.0.9".to_owned(), false), "{ident}");
+    }
 }

@@ -9,8 +9,19 @@ use api::peer::v1::ProbeResult;
 use checkers::Resource;
 use module::{Action, Checker, Configuration, Probe, ResourceName, ResourceState, When};
 
+/// The ports at virtual IPs that clients must reach. A checker that follows the application names its port only while that is `open`.
+pub fn needed_endpoints(
+    checkers: &[Checker],
+    addresses: &[IpAddr],
+    open: &[u32],
+) -> Vec<SocketAddr> {
+    let has_left = |checker: &&Checker| matches!(checker.probe, Probe::Tcp { follows: true, port, .. } if !open.contains(&port.into()));
+    let current = checkers.iter().filter(|checker| !has_left(checker));
+    endpoints(&Vec::from_iter(current.cloned()), addresses)
+}
+
 /// The ports at virtual IPs that `checkers` name.
-pub fn endpoints(checkers: &[Checker], addresses: &[IpAddr]) -> Vec<SocketAddr> {
+fn endpoints(checkers: &[Checker], addresses: &[IpAddr]) -> Vec<SocketAddr> {
     let mut found = Vec::new();
     for checker in checkers {
         if let Probe::Tcp { host, port, .. } = &checker.probe {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use consensus::state::{
     AckMode, ClusterState, Command, MirrorRecord, ModuleName, Outline, PackageHash, ServerId,
 };
-use module::{Configuration, Package};
+use module::{Checker, Configuration, Package, Probe};
 
 use super::difference::difference;
 use super::directories::DirectoryChange;
@@ -113,6 +113,7 @@ pub(crate) async fn change(
         )?;
     }
     refuse_other_local_files(WHAT, &record.name, &old, &new)?;
+    refuse_checker_of_removed_address(WHAT, &record.name, &old, &new)?;
     super::existing::refuse_shared_units(
         &member,
         WHAT,
@@ -341,6 +342,27 @@ fn refuse_other_local_files(
     Err(Refusal::not_now(what, why).next(installing_anew(name)))
 }
 
+/// Refuses to remove a virtual IP that a checker still tests, because its rule would restart or stop a healthy application.
+fn refuse_checker_of_removed_address(
+    what: &str,
+    name: &ModuleName,
+    old: &Package,
+    new: &Package,
+) -> Result<(), Refusal> {
+    let Some((checker, address)) =
+        checker_change::of_removed_address(old.configuration(), new.configuration())
+    else {
+        return Ok(());
+    };
+    let why = format!(
+        "the checker {} tests {address}, which {name} would no longer have; in the same change, give it the new address or remove it",
+        checker.resource
+    );
+    Err(Refusal::not_now(what, why).next(format!(
+        "skcli module config {name} --export DIRECTORY    # edit <vip> and <check> in conf/userconfig.xml, then: skcli module config {name} DIRECTORY"
+    )))
+}
+
 fn installing_anew(name: &ModuleName) -> String {
     format!(
         "skcli module stop {name} --all --wait 300 && skcli module uninstall {name} && skcli module install PACKAGE -m {name}"
@@ -532,7 +554,16 @@ fn risk_of_checkers(module: &ModuleName, old: &Package, new: &Package) -> Option
             "{module} and its checkers and rules change only when it next starts; a failover can cause that at any time, whether its clients are ready or not"
         ));
     }
-    let names = checker_change::changed(before, after).map(|checker| checker.resource.to_string());
+    // A checker of `protect` that has only followed the virtual IP finds the application wherever it listens.
+    let has_followed = |checker: &&Checker| {
+        matches!(checker.probe, Probe::Tcp { follows: true, .. })
+            && before
+                .iter()
+                .any(|known| known.resource == checker.resource)
+            && old.configuration().addresses() != new.configuration().addresses()
+    };
+    let changed = checker_change::changed(before, after).filter(|checker| !has_followed(checker));
+    let names = changed.map(|checker| checker.resource.to_string());
     let names = names.collect::<Vec<_>>().join(", ");
     (!names.is_empty()).then(|| {
         format!("the running application must pass the new {names}, or a rule may restart or move {module}")

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::agent::Report;
 use crate::core::mirror::plan::Running;
-use crate::core::troubles::probes::application::endpoints;
+use crate::core::troubles::probes::application::needed_endpoints;
 use crate::core::troubles::probes::balancer::{self as direct, blocked_only_on};
 use crate::core::troubles::probes::network::{self, PORTS_MAX};
 use crate::core::troubles::probes::port_loss::PortLoss;
@@ -334,7 +334,6 @@ impl Prober {
             }
         };
         let addresses = configuration.addresses();
-        let named = endpoints(&report.checkers, &addresses);
         let mut own = self.footprint.listeners.clone().unwrap_or_default();
         own.extend(ContainerCheck::ports(subject, self.run));
         self.process_ports = network::client_ports(&own, &addresses);
@@ -344,6 +343,7 @@ impl Prober {
                 .filter(|it| self.footprint.foreign.contains(it)),
         );
         self.ports = network::client_ports(&own, &addresses);
+        let named = needed_endpoints(&report.checkers, &addresses, &self.ports);
         let request = StandbyProbeRequest {
             timer_runs_unix_ms,
             ..self.request(subject, configuration, &named, &own)
