@@ -354,7 +354,7 @@ export interface HistoryReply {
 
 export interface Invitation {
   replaces?: string;
-  restricted?: boolean;
+  restricted?: boolean | null;
   valid_s?: number | null;
   witness?: boolean;
 }

@@ -3,7 +3,7 @@ cluster: shop
 servers:
   - {name: s1, address: 10.0.1.1}
   - {name: s2, address: 10.0.1.2}
-witness: {name: w, address: 10.0.1.3, restricted: true}
+witness: {name: w, address: 10.0.1.3}
 modules:
   - name: shop
     protect: {units: [shop, postgresql], address: 10.0.1.100}

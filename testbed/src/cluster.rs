@@ -104,7 +104,19 @@ impl Cluster {
         for node in &nodes {
             lab.start_daemon(&node.name)?;
         }
-        Cluster::form_started(lab, nodes, profile)
+        let cluster = Cluster::form_started(lab, nodes.clone(), profile)?;
+        for witness in nodes.iter().filter(|node| node.kind == NodeKind::Witness) {
+            let finding = format!("witness_trusted:{}", witness.name);
+            let (skcli, accept) = (
+                cluster.skcli(&nodes[0].name)?,
+                ["cluster", "accept", &finding, "--reason", "lab"],
+            );
+            // The finding is listed once that server has its lease.
+            wait::answer("the acceptance of the trusted witness", || {
+                skcli.run(&accept)
+            })?;
+        }
+        Ok(cluster)
     }
 
     fn form_started(lab: Lab, nodes: Vec<Node>, profile: Profile) -> anyhow::Result<Cluster> {
@@ -148,7 +160,8 @@ impl Cluster {
     fn join(&self, first: &Node, node: &Node) -> anyhow::Result<String> {
         let mut ask = vec!["cluster", "token"];
         if node.kind == NodeKind::Witness {
-            ask.push("--witness");
+            // Tests run commands on the witness, and cut links around which it relays calls.
+            ask.extend(["--witness", "--trusted"]);
         }
         let token = self.skcli(&first.name)?.json(&ask)?;
         let token = token["token"].as_str().context("no token in the answer")?;

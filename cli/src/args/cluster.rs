@@ -62,11 +62,14 @@ pub(crate) struct Init {
 
 #[derive(Debug, Args)]
 pub(crate) struct Token {
-    /// The token is for a witness: a voter without modules
+    /// The token is for a witness, which can only vote
     #[arg(long)]
     pub(crate) witness: bool,
-    /// That witness can only vote: it cannot install modules or change the cluster
+    /// That witness may also install modules and change the cluster, so root there controls the servers
     #[arg(long, requires = "witness")]
+    pub(crate) trusted: bool,
+    /// The default. Scripts for release 0.4 name it.
+    #[arg(long, requires = "witness", conflicts_with = "trusted", hide = true)]
     pub(crate) restricted: bool,
     /// Lifetime of the token, such as 15m
     #[arg(long, value_name = "TIME", value_parser = seconds, default_value = "15m")]

@@ -7,7 +7,7 @@ use serde_json::Value;
 /// For a pair in which nothing breaks ties.
 pub(crate) const CHOICES: &str = "\
 if these two servers lose contact, one of the following decides which one continues:
-  witness  a small third machine; survives the most failures: skcli cluster token --witness --restricted
+  witness  a small third machine; survives the most failures: skcli cluster token --witness
   store    a file share or an S3 bucket; never two primaries: skcli cluster tiebreaker set /mnt/SHARE/sidekick
   switch   each can power off the other; slower: skcli cluster tiebreaker set --switch AGENT --options SERVER=FILE,SERVER=FILE
   router   a ping; both may serve: skcli cluster tiebreaker set --router ADDRESS --accept-split-brain

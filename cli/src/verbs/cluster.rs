@@ -78,17 +78,18 @@ async fn init(args: &Init, daemon: &DaemonClient, output: &Output) -> Result<u8,
 }
 
 async fn token(args: &Token, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let restricted = args.restricted || args.witness && !args.trusted;
     let request = CreateTokenRequest {
         witness: args.witness,
-        restricted: args.restricted,
+        restricted,
         valid_for_s: args.valid,
         author: author(),
         dry_run: args.dry_run,
         ..CreateTokenRequest::default()
     };
     let mut reply = answer(0, daemon.cluster().await?.create_token(request)).await?;
-    if args.restricted && !reply.is_restricted {
-        return Err(Failure::ignored("--restricted"));
+    if restricted && !reply.is_restricted {
+        return Err(Failure::ignored("the restriction of the witness"));
     }
     if args.dry_run {
         reply.plan.insert(0, text::good_until(&reply));

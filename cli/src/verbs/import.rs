@@ -156,8 +156,7 @@ fn steps(name: &str, servers: &[Server], here: Option<usize>, has_cluster: bool)
     }
     if servers.len().is_multiple_of(2) {
         lines.push(
-            "on another machine, with a token from skcli cluster token --witness --restricted:"
-                .to_owned(),
+            "on another machine, with a token from skcli cluster token --witness:".to_owned(),
         );
         lines.push(format!(
             "    skcli cluster join {contact} TOKEN --server witness --address HOST:{PORT}"

@@ -43,6 +43,16 @@ fn a_server_joins_with_a_token() {
         json_of(&output),
         json!({ "token": "witness 300 ann", "expires_at_unix_s": 1000 })
     );
+    for (option, token) in [
+        ("--restricted", "witness 900 ann"),
+        ("--trusted", "trusted 900 ann"),
+    ] {
+        let output = skcli(
+            daemon.root(),
+            &format!("--json cluster token --witness {option}"),
+        );
+        assert_eq!(json_of(&output)["token"], token);
+    }
     let join = "cluster join 10.0.0.1:9453 T --server s2 --address 10.0.0.2:9453";
     let output = skcli(daemon.root(), join);
     assert_eq!(

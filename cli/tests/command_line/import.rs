@@ -22,7 +22,7 @@ const INIT: &str =
 const OTHERS: &str = "on n2, with a token:
     skcli cluster join 127.0.0.1:9453 TOKEN --server n2 --address 198.51.100.2:9453,[fd00:51::2]:9453
 then break ties with a store, a switch or a router (skcli cluster tiebreaker set --help), or
-on another machine, with a token from skcli cluster token --witness --restricted:
+on another machine, with a token from skcli cluster token --witness:
     skcli cluster join 127.0.0.1:9453 TOKEN --server witness --address HOST:9453
 ";
 

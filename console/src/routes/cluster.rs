@@ -29,8 +29,8 @@ pub(super) fn routes() -> Routes {
 #[serde(default, deny_unknown_fields)]
 struct Invitation {
     witness: bool,
-    /// The witness can only vote. The replacement of a restricted witness is always restricted.
-    restricted: bool,
+    /// Unless this is false, a witness can only vote. The replacement of a restricted witness is always restricted.
+    restricted: Option<bool>,
     /// At most 30 days. The default is 15 minutes.
     valid_s: Option<u64>,
     /// A member that is permanently lost. The command in the response gives its copies to the new one.
@@ -60,7 +60,8 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
         .next("skcli cluster status"));
     }
     let witness = body.witness || replaced.is_some_and(|member| member.is_witness);
-    let restricted = body.restricted || replaced.is_some_and(|member| member.is_restricted);
+    let restricted =
+        body.restricted.unwrap_or(witness) || replaced.is_some_and(|member| member.is_restricted);
     let request = change.person.request(CreateTokenRequest {
         witness,
         restricted,
@@ -81,7 +82,7 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
             .unwrap_or_default();
         let mut command = [vec!["cluster", "token"], option("--valid", &valid)].concat();
         command.extend(witness.then_some("--witness"));
-        command.extend(restricted.then_some("--restricted"));
+        command.extend((witness && !restricted).then_some("--trusted"));
         let plan = Plan::received(reply.typed, &reply.plan);
         return Ok(Outcome::of_lines(plan, true, &command));
     }

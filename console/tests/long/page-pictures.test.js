@@ -8,7 +8,19 @@ import { picture, WINDOW } from "../page/picture.js";
 
 let ticket;
 
+/** The witness of a lab is trusted, and that finding would be in the pictures. */
+async function restrictWitness() {
+  const { members } = await lab.skcli("s1", "cluster", "status");
+  const addresses = members.find(({ name }) => name === "w").lans.flatMap(({ address }) => ["--address", address]);
+  await lab.skcli("w", "cluster", "leave", "--yes");
+  const { token } = await lab.skcli("s1", "cluster", "token", "--witness");
+  const join = ["cluster", "join", lab.addresses.s1, token, "--server", "w", ...addresses];
+  await lab.until("the witness to be free", () => lab.skcli("w", ...join, "--dry-run"));
+  await lab.skcli("w", ...join);
+}
+
 async function prepare() {
+  await restrictWitness();
   ticket = await lab.enter();
   await lab.startMirror("shop", {
     address: "10.77.1.100",

@@ -24,7 +24,7 @@ import { useRef, useState } from "../vendor.js";
  */
 export function JoinLine({ witness, replaces }) {
   /** @type {Order} */
-  const order = { method: "POST", path: "/cluster/tokens", json: { witness, restricted: witness, replaces } };
+  const order = { method: "POST", path: "/cluster/tokens", json: { witness, replaces } };
   const [attempt, setAttempt] = useState(0);
   const [password, setPassword] = useState("");
   /** @type {Loaded<Done>} */

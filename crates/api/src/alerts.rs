@@ -379,6 +379,9 @@ kinds! {
     DaemonDisabled "daemon_disabled" Warning:
         en "the daemon would not start after a reboot of {member}, because its unit is disabled"
         fr "le démon ne démarrerait pas après un redémarrage de {member}, car son unité est désactivée"
+    WitnessTrusted "witness_trusted" Warning:
+        en "the witness {member} is not restricted, so root there controls the servers"
+        fr "le témoin {member} n'est pas restreint : root y a le contrôle des serveurs"
     ScriptsForbidden "scripts_forbidden" Warning, disproves Standby:
         en "the scripts of {module} cannot run on {member}, because {names} is mounted with noexec"
         fr "les scripts de {module} ne peuvent pas s'exécuter sur {member}, car {names} est monté avec noexec"

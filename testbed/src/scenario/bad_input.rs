@@ -326,7 +326,7 @@ fn tokens(arena: &mut Arena) -> anyhow::Result<u32> {
         let text = answer["token"].as_str().context("no token in the answer")?;
         Ok(text.to_owned())
     };
-    let good = token(&["--witness"])?;
+    let good = token(&["--witness", "--trusted"])?;
     let for_server = token(&[])?;
     let expired = token(&["--witness", "--valid", TOKEN_S])?;
     let expires = wait::unix_ms() + 2100;
@@ -415,10 +415,11 @@ fn tokens(arena: &mut Arena) -> anyhow::Result<u32> {
 
 /// The witness is away, and the two servers do not hear each other. The server that is asked has no majority, and says so in time.
 fn partitioned_join(arena: &mut Arena) -> anyhow::Result<u32> {
-    let answer = arena
-        .cluster()
-        .skcli("s1")?
-        .json(&["cluster", "token", "--witness"])?;
+    let answer =
+        arena
+            .cluster()
+            .skcli("s1")?
+            .json(&["cluster", "token", "--witness", "--trusted"])?;
     let token = answer["token"].as_str().context("no token in the answer")?;
     for lan in crate::lab::LANS {
         for (from, to) in [("s1", "s2"), ("s2", "s1")] {
@@ -459,7 +460,7 @@ fn joins_after_healing(arena: &Arena, contact: &str, own: &str) -> anyhow::Resul
     let newcomer = arena.cluster().skcli("w")?;
     wait_left(arena)?;
     let asked = arena.cluster().skcli("s1")?;
-    let answer = asked.json(&["cluster", "token", "--witness"])?;
+    let answer = asked.json(&["cluster", "token", "--witness", "--trusted"])?;
     let token = answer["token"].as_str().context("no token in the answer")?;
     let place = wait::until(
         "the outcome of the join",

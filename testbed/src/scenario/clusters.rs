@@ -39,7 +39,7 @@ pub(super) fn witness_by_token(arena: &mut Arena) -> anyhow::Result<Figures> {
     let _daemon = run(arena, "w", &flags, &roots)?;
     let plain = answering(&roots[0])?;
     wait_health_port(arena, true)?;
-    let token = first.json(&["cluster", "token", "--witness"])?;
+    let token = first.json(&["cluster", "token", "--witness", "--trusted"])?;
     let token = token["token"].as_str().context("no token")?;
     let contact = format!("{}:9453", topology::address_v4(1, 1));
     let own = format!("{}:9653", topology::address_v4(1, 3));
@@ -118,7 +118,7 @@ pub(super) fn witness_of_two_clusters(arena: &mut Arena) -> anyhow::Result<Figur
         (&first, contact.as_str(), root("wa"), 9653),
         (&b, SECOND_SERVER, root("wb"), 9654),
     ] {
-        let token = asked.json(&["cluster", "token", "--witness"])?;
+        let token = asked.json(&["cluster", "token", "--witness", "--trusted"])?;
         let token = token["token"].as_str().context("no token")?.to_owned();
         let address = own(port);
         answering(&witness)?.json(&[

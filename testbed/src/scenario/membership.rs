@@ -72,7 +72,7 @@ fn id_of(arena: &Arena, asked: &str, name: &str) -> anyhow::Result<u64> {
 pub(super) fn token(arena: &Arena, server: &str, witness: bool) -> anyhow::Result<String> {
     let mut arguments = vec!["cluster", "token"];
     if witness {
-        arguments.push("--witness");
+        arguments.extend(["--witness", "--trusted"]);
     }
     let answer = ask(arena, server, &arguments)?;
     let text = answer["token"].as_str().context("no token in the answer")?;

@@ -134,7 +134,7 @@ pub(super) async fn members(daemon: &DaemonClient) -> Result<(Description, Strin
 fn machine(member: &MemberReply) -> Machine {
     Machine {
         name: member.name.clone(),
-        restricted: member.is_restricted,
+        restricted: member.is_witness.then_some(member.is_restricted),
         address: match member.lans.as_slice() {
             [lan] => Addresses::One(as_given(lan)),
             lans => Addresses::Several(lans.iter().map(as_given).collect()),

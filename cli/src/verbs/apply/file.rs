@@ -42,9 +42,9 @@ pub(super) enum Lease {
 pub(super) struct Machine {
     pub(super) name: String,
     pub(super) address: Addresses,
-    /// A witness that can only vote. It joins with a token, because the shared secret would let it join as a server.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) restricted: bool,
+    /// Unless this is false, a new witness can only vote. It then joins with a token, because the shared secret would let it join as a server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restricted: Option<bool>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -204,7 +204,7 @@ impl Description {
     pub(super) fn is_restricted(&self, name: &str) -> bool {
         self.witness
             .as_ref()
-            .is_some_and(|it| it.restricted && it.name == name)
+            .is_some_and(|witness| witness.restricted != Some(false) && witness.name == name)
     }
 
     /// The servers of a module that has `named` these.
@@ -281,7 +281,9 @@ impl Description {
             }
         }
         require(
-            self.servers.iter().all(|it| !it.restricted),
+            self.servers
+                .iter()
+                .all(|server| server.restricted != Some(true)),
             "restricted",
             "applies only to the witness",
         )?;

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Each server leaves so much time to the one before it in the file, so that machines that start together make one cluster.
 const HEAD_START: Duration = Duration::from_secs(3);
 
-const RESTRICTED_TOKEN: &str = "skcli cluster token --witness --restricted";
+const RESTRICTED_TOKEN: &str = "skcli cluster token --witness";
 
 pub(super) struct Goal {
     pub(super) description: Description,
@@ -410,7 +410,7 @@ impl Plan {
         match (&seen.cluster, listening, goal.rank(&goal.me)) {
             (None, ..) if goal.description.is_restricted(&goal.me) => {
                 return self.steps.push(Step::Refuse {
-                    why: "a restricted witness joins with a token, and must not get the shared secret".to_owned(),
+                    why: "a restricted witness joins with a token, and must not get the shared secret; to trust this one as a server, write `restricted: false`".to_owned(),
                     next: format!("{RESTRICTED_TOKEN}    # on a server"),
                 });
             }
@@ -505,7 +505,7 @@ impl Plan {
                 ));
                 continue;
             };
-            if machine.restricted && !member.is_restricted {
+            if machine.restricted == Some(true) && !member.is_restricted {
                 self.pending.push(format!("{name} is not restricted; next: `skcli cluster leave` and `rm -r /var/lib/sidekick/left` there, then: {RESTRICTED_TOKEN}"));
             }
             let is_new = |address: &&String| {

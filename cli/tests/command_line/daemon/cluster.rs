@@ -48,7 +48,11 @@ impl Cluster for Calls {
         request: Request<CreateTokenRequest>,
     ) -> Result<Response<CreateTokenReply>, Status> {
         let request = request.into_inner();
-        let kind = if request.witness { "witness" } else { "server" };
+        let kind = match (request.witness, request.restricted) {
+            (true, true) => "witness",
+            (true, false) => "trusted",
+            (false, _) => "server",
+        };
         let token = format!("{kind} {} {}", request.valid_for_s, request.author);
         Ok(Response::new(CreateTokenReply {
             token,

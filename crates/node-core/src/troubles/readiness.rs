@@ -11,12 +11,15 @@ use consensus::state::{ClusterState, MemberKind, ModuleName, Outline, ServerId};
 use prost::Message as _;
 
 use super::{Finding, Findings, HealthInput};
+use crate::cluster::maintenance::restricted_witness;
 
 /// The document with the [`Acceptances`]. It is not sealed, so a witness shows the same status as the servers.
 pub const ACCEPTANCES: &str = "acceptances";
 const CLOCKS_APART_MS_MAX: u64 = 5_000;
 /// An edit that follows automatically within this time notifies nobody.
 const FOLLOW_MS: u64 = 240_000;
+/// A witness becomes a member a moment before its restriction is recorded.
+const JOIN_MS: u64 = 60_000;
 pub(super) const DAY_MS: u64 = 86_400_000;
 /// The cluster renews its own certificate for the consoles ten days before this.
 const CONSOLE_CERTIFICATE_MS_MIN: u64 = 20 * DAY_MS;
@@ -29,6 +32,7 @@ pub type Surveyed<'a> = (&'a str, &'a ModuleSurvey);
 /// With `is_check`, a server that has no survey is a finding; otherwise its survey is about to come, or its release has none.
 pub(super) fn judge(input: &HealthInput<'_>, is_check: bool, found: &mut Findings) {
     let mut findings = Vec::from_iter(single_voter(input.state));
+    findings.extend(trusted_witnesses(input.state));
     findings.extend(clocks(input));
     findings.extend(
         input
@@ -139,6 +143,18 @@ fn single_voter(state: &ClusterState) -> Option<Finding> {
     let fields = [("member", voter.as_str()), ("names", &names)];
     let next = "skcli cluster tiebreaker status    # it lists the choices: a witness, a store, a switch or a router";
     Some(Finding::new(Kind::SingleVoter, &voter, &fields, next))
+}
+
+fn trusted_witnesses(state: &ClusterState) -> impl Iterator<Item = Finding> {
+    let witnesses = state
+        .members
+        .values()
+        .filter(|member| member.kind == MemberKind::Witness);
+    witnesses.filter(|witness| restricted_witness(state) != Some(witness.id)).map(|witness| {
+        let name = witness.name.as_str();
+        let next = format!("skcli cluster leave    # on {name}; then remove /var/lib/sidekick/left there, and join again with a token from: skcli cluster token --witness");
+        Finding::new(Kind::WitnessTrusted, name, &[("member", name)], &next).after(JOIN_MS, None)
+    })
 }
 
 fn single_server(state: &ClusterState, record: &Outline) -> Option<Finding> {

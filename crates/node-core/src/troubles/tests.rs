@@ -22,6 +22,7 @@ use consensus::state::{
 
 use super::past::Past;
 use super::*;
+use crate::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::story::{S1, S2, Story};
 
 const W: ServerId = ServerId(3);
@@ -54,10 +55,26 @@ impl Scene {
             now_unix_ms: crate::story::unix_ms() + DAY_MS,
             troubles: Troubles::default(),
         };
+        scene.restrict(Some(W));
         scene.says(S1, Prim, Ready);
         scene.says(S2, Second, Ready);
         scene.look(0);
         scene
+    }
+
+    fn restrict(&mut self, witness: Option<ServerId>) {
+        let all = Maintenance {
+            restricted_witness: witness,
+            ..Maintenance::of(&self.story.state)
+        };
+        let content = serde_json::to_vec(&all).unwrap();
+        self.story.state.documents.insert(
+            Maintenance::NAME.to_owned(),
+            Document {
+                version: 1,
+                content,
+            },
+        );
     }
 
     fn of(&mut self, server: ServerId) -> &mut Reported {

@@ -30,7 +30,7 @@ pub(super) async fn create(
     const WHAT: &str = "no token was created";
     if request.restricted && !(request.witness && request.shared_secret.is_empty()) {
         let why = "only a witness that joins with a token can be restricted";
-        return Err(Refusal::invalid(WHAT, why).next("skcli cluster token --witness --restricted"));
+        return Err(Refusal::invalid(WHAT, why).next("skcli cluster token --witness"));
     }
     if !request.shared_secret.is_empty() {
         return super::invitation::create(daemon, &request).await;
@@ -47,7 +47,10 @@ pub(super) async fn create(
         ));
     }
     if request.restricted {
-        require_signatures(&member, WHAT).await?;
+        let signed = require_signatures(&member, WHAT).await;
+        signed.map_err(|refusal| {
+            refusal.also("a witness that is secured like a server can join with --trusted instead")
+        })?;
     }
     let token = JoinToken::generate(member.identity.ca_fingerprint)
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;

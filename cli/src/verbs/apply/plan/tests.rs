@@ -301,13 +301,17 @@ fn a_missing_secret_stops_the_run_before_its_first_change() {
 
 #[test]
 fn a_restricted_witness_gets_no_invitation_from_the_shared_secret() {
-    let (goal, mut seen) = new_site("s1");
+    let (mut goal, mut seen) = new_site("s1");
     seen.absent.insert("w".to_owned(), Port::Closed);
-    assert!(
-        !plan(&goal, &seen)
-            .steps
-            .contains(&Step::Invite("w".to_owned()))
-    );
+    for (restricted, is_invited) in [(None, false), (Some(true), false), (Some(false), true)] {
+        goal.description.witness.as_mut().unwrap().restricted = restricted;
+        let steps = plan(&goal, &seen).steps;
+        assert_eq!(
+            steps.contains(&Step::Invite("w".to_owned())),
+            is_invited,
+            "{restricted:?}"
+        );
+    }
     let outside = outside("s1", Port::Open("10.0.1.1:9453".to_owned()), Duration::ZERO);
     assert!(matches!(
         plan(&new_site("w").0, &outside).steps[..],

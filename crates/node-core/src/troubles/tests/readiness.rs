@@ -353,3 +353,19 @@ fn settings_and_packages_are_compared_with_the_other_server() {
         ["unchecked:shop:s2: skcli module status shop"]
     );
 }
+
+#[test]
+fn a_witness_that_is_not_restricted_is_a_finding() {
+    let mut scene = Scene::well();
+    // The restriction of an earlier witness does not cover this one.
+    for recorded in [None, Some(ServerId(9))] {
+        scene.restrict(recorded);
+        let said = scene.look(0);
+        assert!(
+            said.starts_with("at_risk: the witness w is not restricted"),
+            "{said}"
+        );
+    }
+    scene.restrict(Some(W));
+    assert_eq!(scene.look(0), WELL);
+}

@@ -1,7 +1,7 @@
 - name: Read the description of the site
   ansible.builtin.set_fact:
     sidekick_is_first: "{{ sidekick_parsed.servers[0].name == sidekick_server }}"
-    sidekick_is_restricted: "{{ sidekick_witness.name | default('') == sidekick_server and sidekick_witness.restricted | default(false) }}"
+    sidekick_is_restricted: "{{ sidekick_witness.name | default('') == sidekick_server and sidekick_witness.restricted | default(true) }}"
     sidekick_is_witness: "{{ sidekick_witness.name | default('') == sidekick_server }}"
     sidekick_site: "{{ {'cluster': sidekick_parsed.cluster, 'first': sidekick_parsed.servers[0], 'witness': sidekick_witness} }}"
   vars:

@@ -23,7 +23,7 @@ cat >site.yml <<END
 END"#;
 const SHOP: &str = "cluster: shop
 servers: [{name: s1, address: 10.77.1.1}, {name: s2, address: 10.77.1.2}]
-witness: {name: w, address: 10.77.1.3, restricted: true}
+witness: {name: w, address: 10.77.1.3}
 modules:
   - name: shop
     protect: {units: [shop, postgresql], address: 10.77.1.100}

@@ -29,7 +29,7 @@ fn a_restricted_witness_decides_a_failover_and_nothing_else() {
         );
     };
     join("s2", 2, "");
-    join("w", 3, "--witness --restricted");
+    join("w", 3, "--witness");
     site.run(
         "s1",
         "skcli cluster state | grep '^w .*restricted\\| w .*restricted'",
@@ -63,7 +63,7 @@ fn a_restricted_witness_decides_a_failover_and_nothing_else() {
     site.wait_healthy();
 
     site.run("w", "skcli cluster leave --yes");
-    join("w", 3, "--witness --restricted");
+    join("w", 3, "--witness");
     site.wait_healthy();
     site.cut("s2");
     site.until("s1", "runuser -u postgres -- psql shop -c 'select 1'");
