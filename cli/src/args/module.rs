@@ -71,7 +71,7 @@ pub(crate) enum ModuleVerb {
     /// Show each change of roles, with its cause and its downtime
     Explain(Named),
     /// Resync the secondary by a full comparison, without the journals; no failover is possible meanwhile
-    Resync(Waited),
+    Resync(Resync),
     /// List or discard diverged files: those saved after a forced promotion, or changed outside replication
     Diverged(Diverged),
     /// Use a moved or restored directory as the copy of its server, after a comparison
@@ -453,6 +453,15 @@ pub(crate) struct Waited {
     /// Refuse unless the module is still at this epoch, as shown by `module status`
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) expect_epoch: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Resync {
+    #[command(flatten)]
+    pub(crate) waited: Waited,
+    /// Save each file that is replaced or removed, as the console does; see `module diverged`
+    #[arg(long)]
+    pub(crate) save: bool,
 }
 
 #[derive(Debug, Args)]

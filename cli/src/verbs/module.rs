@@ -2,7 +2,8 @@
 
 use super::{asking, configuration, errd, local, new, state, stats, watching};
 use crate::args::module::{
-    Change, Diverged, Drill, Install, Log, ModuleVerb, Named, Placed, Prim, Swap, Verify, Waited,
+    Change, Diverged, Drill, Install, Log, ModuleVerb, Named, Placed, Prim, Resync, Swap, Verify,
+    Waited,
 };
 use crate::author::author;
 use crate::connection::{DaemonClient, PACKAGE_WAIT_S, answer};
@@ -285,10 +286,13 @@ async fn verify(args: &Verify, daemon: &DaemonClient, output: &Output) -> Result
     })
 }
 
-async fn resync(args: &Waited, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = waited_request(args, daemon).await?;
+async fn resync(args: &Resync, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
+    let request = ModuleRequest {
+        saves_differences: args.save,
+        ..waited_request(&args.waited, daemon).await?
+    };
     let reply = answer(request.wait_s, daemon.module().await?.resync(request)).await?;
-    changed(&args.change, &reply, output)
+    changed(&args.waited.change, &reply, output)
 }
 
 /// The request of a verb that acts at once, and on no particular server.

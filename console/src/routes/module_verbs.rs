@@ -91,7 +91,7 @@ async fn drill(change: Change, Path(module): Path<String>) -> Result<Outcome, Pr
     run(change, Verb::Drill, module, Target::default()).await
 }
 
-/// Runs a full comparison of the secondary's copy, and replaces what differs
+/// Runs a full comparison of the secondary's copy, and saves and replaces what differs
 #[utoipa::path(post, path = "/api/v1/modules/{module}/resync", security(("bearer" = ["Module/Resync"])))]
 async fn resync(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
     run(change, Verb::Resync, module, Target::default()).await
@@ -162,6 +162,7 @@ async fn run(
         },
         from_script: false,
         chooses_first_primary: false,
+        saves_differences: matches!(verb, Verb::Resync),
         expected_epoch: change.expected_epoch,
         errand: change.key.clone().unwrap_or_default().into(),
     });
@@ -179,7 +180,8 @@ async fn run(
         Verb::Uninstall => ("uninstall", client.uninstall(request).boxed()),
     };
     let reply = answer_within(CHANGE_DEADLINE, call).await?;
-    let command = [vec!["module", word, &module], place].concat();
+    let mut command = [vec!["module", word, &module], place].concat();
+    command.extend(matches!(verb, Verb::Resync).then_some("--save"));
     let mut outcome = Outcome::new(reply, change.is_dry_run, &command);
     if let (Outcome::Plan(plan), Verb::Swap | Verb::Restart) = (&mut outcome, verb) {
         plan.pause_ms = change

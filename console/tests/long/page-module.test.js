@@ -135,6 +135,7 @@ browserSuite("the page of a module", prepare, () => {
     await inspect(marie);
 
     await marie.press("Resync…");
+    await marie.sees("what differs is saved and replaced", marie.dialog);
     await marie.sees("s2 cannot take over until that has finished", marie.dialog);
     await marie.confirm("Resync shop");
     await until("the resync in the history", async () =>

@@ -12,6 +12,7 @@ mod apply;
 mod campaigns;
 mod console;
 mod daemon;
+mod defaults;
 mod faults;
 mod health;
 mod hosts;

@@ -137,6 +137,7 @@ fn errand(request: &ModuleRequest, verb: Verb) -> ControlRequest {
         wait_s: request.wait_s,
         dry_run: request.dry_run,
         errand: number,
+        saves_differences: request.saves_differences,
         from_script: request.from_script,
         expected_epoch: request.expected_epoch,
         records_errand: is_named,

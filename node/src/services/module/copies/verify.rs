@@ -64,7 +64,7 @@ pub(crate) async fn here(
                 .next(format!("skcli module verify {}", pair.record.name)));
         }
         if request.dry_run {
-            plan = pair.plan("saved and replaced").printed();
+            plan = pair.plan(true).printed();
         } else {
             pair.resync(NOT_REPAIRED, &request.author, true).await?;
             pair.until_in_sync(NOT_REPAIRED).await?;
@@ -94,9 +94,13 @@ pub(crate) async fn resync_here(
     let pair = LedPair::find(daemon, NOT_RESYNCED, &request.module).await?;
     let (module, peer) = (&pair.record.name, &pair.peer_name);
     if request.dry_run {
-        return Ok(ChangeReply::new(pair.plan("replaced"), pair.record.epoch.0));
+        return Ok(ChangeReply::new(
+            pair.plan(request.saves_differences),
+            pair.record.epoch.0,
+        ));
     }
-    pair.resync(NOT_RESYNCED, &request.author, false).await?;
+    pair.resync(NOT_RESYNCED, &request.author, request.saves_differences)
+        .await?;
     let watch = format!("skcli module status {module} --watch");
     let lines = if request.wait_s == 0 {
         vec![
@@ -196,7 +200,12 @@ impl LedPair {
         }
     }
 
-    fn plan(&self, fate: &str) -> Plan {
+    fn plan(&self, saves_differences: bool) -> Plan {
+        let fate = if saves_differences {
+            "saved and replaced"
+        } else {
+            "replaced"
+        };
         let peer = &self.peer_name;
         plan::simple(
             format!("the copy of {peer} gets a full comparison, and what differs is {fate}"),
