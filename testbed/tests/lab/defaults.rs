@@ -1,12 +1,31 @@
 //! Commands that replace the files of a standby lose none by accident.
 
-use crate::health::{START, Site};
+use crate::health::Site;
+use crate::watcher::site;
 
 #[test]
 #[ignore = "needs a lab"]
 fn regression_the_files_of_a_standby_are_not_replaced_unasked() {
-    let site = Site::with("", "", START);
+    let site = site();
+    an_empty_directory_does_not_replace_a_full_one(&site);
     resync_saves_what_it_replaces(&site);
+}
+
+fn an_empty_directory_does_not_replace_a_full_one(site: &Site) {
+    site.shell("s1", "mkdir -p /srv/uploads/empty");
+    site.shell("s2", "mkdir /srv/uploads; echo photo >/srv/uploads/photo");
+    let add = "module add web --dir /srv/uploads --yes";
+    site.refuses(
+        add,
+        "uploads is empty on s1, whose files count, but has files on s2",
+    );
+    site.run("module switchover web --wait 30");
+    site.wait_for(&[]);
+    site.run(add);
+    site.wait_for(&[]);
+    site.run("module switchover web --wait 30");
+    site.wait_for(&[]);
+    site.shell("s1", "grep photo /srv/uploads/photo");
 }
 
 fn resync_saves_what_it_replaces(site: &Site) {

@@ -267,7 +267,7 @@ fn a_volume_can_be_given_up() {
 #[ignore = "needs a lab"]
 fn a_removed_directory_keeps_its_saved_files_listed_and_outdates_the_backup() {
     let site = site();
-    site.shell("s1", "mkdir reports");
+    site.shell("s1", "mkdir reports; echo 1 >reports/kept");
     site.shell("s2", "mkdir reports; echo 1 >reports/only");
     site.run(&site.configure(&["web", "reports"]));
     site.wait_for(&[]);

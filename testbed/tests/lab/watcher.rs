@@ -3,7 +3,7 @@
 use crate::health::{PROBE, START, Site};
 
 /// Each server gets its own `/srv`, because everything in the directory of a lab counts as temporary.
-fn site() -> Site {
+pub(crate) fn site() -> Site {
     let site = Site::with("", PROBE, START);
     for server in ["s1", "s2"] {
         site.shell(server, "mkdir -p srv/shares; mount --bind srv /srv");

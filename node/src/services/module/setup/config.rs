@@ -106,11 +106,7 @@ pub(crate) async fn change(
     let mut directories = None;
     if let Some(mirror) = state.modules.get(&record.name) {
         refuse_other_directories(WHAT, mirror, new.configuration())?;
-        directories = DirectoryChange::of(
-            &state,
-            mirror,
-            &directories_of(&record.name, new.configuration()),
-        )?;
+        directories = DirectoryChange::of(&state, mirror, new.configuration())?;
     }
     refuse_other_local_files(WHAT, &record.name, &old, &new)?;
     refuse_checker_of_removed_address(WHAT, &record.name, &old, &new)?;

@@ -14,7 +14,8 @@ use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::{ChangeDirectories, SetWanted};
 use consensus::state::{ClusterState, Command, MirrorRecord, Outline, ServerId, Wanted};
 
-use super::preflight::check_releases;
+use super::planned;
+use super::preflight::{check_releases, request_of};
 use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::mirror::start_choice::last_primary;
 use crate::core::troubles::acceptances;
@@ -73,6 +74,8 @@ pub(super) struct DirectoryChange {
     record: MirrorRecord,
     added: Vec<String>,
     removed: Vec<String>,
+    /// The paths of the new configuration at which other file systems may be mounted.
+    local_paths: Vec<String>,
 }
 
 impl DirectoryChange {
@@ -80,8 +83,9 @@ impl DirectoryChange {
     pub(super) fn of(
         state: &ClusterState,
         record: &MirrorRecord,
-        new: &[String],
+        configuration: &module::Configuration,
     ) -> Result<Option<DirectoryChange>, Refusal> {
+        let new = &super::config::directories_of(&record.name, configuration)[..];
         if new == record.directories || crate::modules::unfinished::is_unfinished(record) {
             return Ok(None);
         }
@@ -92,6 +96,7 @@ impl DirectoryChange {
             record: record.clone(),
             added: without(new, &record.directories),
             removed: without(&record.directories, new),
+            local_paths: [&request_of(configuration).local_paths, new].concat(),
         };
         let name = &record.name;
         for (added, removed) in change
@@ -248,6 +253,7 @@ impl DirectoryChange {
         member: &Arc<Member>,
         command: &Command,
     ) -> Result<Plan, Refusal> {
+        self.refuse_empty_source(member).await?;
         let mut risks = Plan::default();
         let mut trial = VerbChange::new(member, WHAT, "", true);
         for server in self.record.hosts() {
@@ -264,6 +270,38 @@ impl DirectoryChange {
             );
         }
         trial.make(command.clone()).await.map(|()| risks)
+    }
+
+    /// Refuses a directory that has files only on the server whose copy would be replaced. The application would serve nothing.
+    async fn refuse_empty_source(&self, member: &Arc<Member>) -> Result<(), Refusal> {
+        let record = &self.record;
+        let Some((source, other)) = self
+            .source(member)
+            .and_then(|source| Some((source, record.peer_of(source)?)))
+        else {
+            return Ok(());
+        };
+        // `check_volume` compares those inside a replicated directory.
+        for directory in self.added.iter().filter(|path| !is_nested(record, path)) {
+            let has_files =
+                |server| planned::has_files(member, WHAT, directory, &self.local_paths, server);
+            if has_files(source).await? || !has_files(other).await? {
+                continue;
+            }
+            let (name, source, other) =
+                (&record.name, member.name_of(source), member.name_of(other));
+            let start = match record.primary {
+                Some(_) => String::new(),
+                None => format!("skcli module start {name} --all --wait 300 && "),
+            };
+            let why = format!(
+                "{directory} is empty on {source}, whose files count, but has files on {other}"
+            );
+            return Err(Refusal::not_now(WHAT, why).next(format!(
+                "{start}skcli module switchover {name} --wait 300    # to use the files of {other}; or move them away there. Then repeat the command"
+            )));
+        }
+        Ok(())
     }
 
     fn want(&self, server: ServerId, wanted: Wanted) -> Command {

@@ -1,4 +1,4 @@
-//! The dry run of an installation that would create the replicated directories.
+//! Checks directories that are not replicated yet, and may not even exist.
 
 use std::sync::Arc;
 
@@ -24,18 +24,42 @@ pub(super) async fn check(
     };
     let mut all_have_files = true;
     for &server in servers {
-        all_have_files &= if server == member.id() {
-            here(member, what, &request).await?
-        } else {
-            preflight::check_there(member, what, &request, server)
-                .await?
-                .has_files
-        };
+        all_have_files &= ask(member, what, &request, server).await?;
     }
     Ok(all_have_files)
 }
 
-/// The same for this server.
+/// Whether `directory` has files on `server`. Other file systems may be mounted at `local_paths`.
+pub(super) async fn has_files(
+    member: &Arc<Member>,
+    what: &str,
+    directory: &str,
+    local_paths: &[String],
+    server: ServerId,
+) -> Result<bool, Refusal> {
+    let request = CheckModuleRequest {
+        planned_directories: vec![directory.to_owned()],
+        local_paths: local_paths.to_vec(),
+        ..CheckModuleRequest::default()
+    };
+    ask(member, what, &request, server).await
+}
+
+async fn ask(
+    member: &Arc<Member>,
+    what: &str,
+    request: &CheckModuleRequest,
+    server: ServerId,
+) -> Result<bool, Refusal> {
+    if server == member.id() {
+        return here(member, what, request).await;
+    }
+    Ok(preflight::check_there(member, what, request, server)
+        .await?
+        .has_files)
+}
+
+/// Checks the planned directories of this server. True when one of them has files.
 pub(crate) async fn here(
     member: &Arc<Member>,
     what: &str,
