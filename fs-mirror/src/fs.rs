@@ -350,6 +350,7 @@ impl<C: Completion> Fs<C> {
         let is_queued = match changed.wait {
             Wait::Always => false,
             Wait::UnlessWriteBehind => self.cache() == CacheMode::WriteBehind,
+            Wait::UnlessWriteBehindDisks => self.cache().is_write_behind(),
             Wait::Later => true,
         };
         if is_queued {

@@ -17,6 +17,19 @@ pub enum CacheMode {
     WriteBack,
     /// It is made here, queued for the secondary and answered.
     WriteBehind,
+    /// As `WriteBehind` for the content of files beyond their first [`MACHINE_STATE_BYTES_MAX`], and otherwise as `WriteThrough`.
+    WriteBehindDisks,
+}
+
+/// A virtual machine syncs its disks, but neither its NVRAM nor the state of its TPM. Those lie within this many bytes at the start of
+/// their files, whatever these are called. A disk is rarely written there.
+pub(crate) const MACHINE_STATE_BYTES_MAX: u64 = 4 << 20;
+
+impl CacheMode {
+    /// Whether any change may be answered before the secondary has it, although no sync follows.
+    pub(crate) fn is_write_behind(self) -> bool {
+        matches!(self, CacheMode::WriteBehind | CacheMode::WriteBehindDisks)
+    }
 }
 
 /// The limits of one module.

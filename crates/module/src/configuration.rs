@@ -151,6 +151,16 @@ impl Configuration {
             .map(|it| it.name)
     }
 
+    /// Whether its directories may hold NVRAM or TPM state that nothing syncs. The template `vm` syncs its NVRAM.
+    #[must_use]
+    pub fn has_machine_state(&self) -> bool {
+        let tpm = self
+            .user
+            .as_ref()
+            .and_then(|user| user.variables.get("TPM"));
+        self.guest.is_some() || tpm.is_some_and(|value| value == "yes")
+    }
+
     /// The virtual addresses alone.
     #[must_use]
     pub fn addresses(&self) -> Vec<IpAddr> {

@@ -148,7 +148,7 @@ impl<C: Completion> Fs<C> {
         let wait = if is_gathered || is_synchronous {
             Wait::Later
         } else {
-            Wait::UnlessWriteBehind
+            Wait::of_content(writing.offset)
         };
         Ok(Written::Done(Changed::new(ticket, bytes).waiting(wait)))
     }
@@ -210,7 +210,7 @@ impl<C: Completion> Fs<C> {
             length,
         });
         self.mark_times(&handle.inode);
-        Ok(Changed::new(ticket, ()))
+        Ok(Changed::new(ticket, ()).waiting(Wait::of_content(offset)))
     }
 
     /// A file system that runs out of room keeps what it has allocated or zeroed so far. With the order lock held.

@@ -11,7 +11,6 @@ use crate::fs::inodes::{Inode, NodeId};
 use crate::fs::shipping::{Completion, Ticket};
 use crate::fs::{Errno, Fs};
 use crate::stream::change::Change;
-use crate::tuning::CacheMode;
 
 /// What the file system knows of the names that a disk may lack.
 #[derive(Debug, Default)]
@@ -60,7 +59,7 @@ pub(super) struct WaySync {
 impl<C: Completion> Fs<C> {
     /// `inode` has got a name in `parent`. With the namespace lock held, here and in the next two.
     pub(super) fn note_fresh_name(&self, parent: &Inode, inode: &Inode) {
-        if self.cache() == CacheMode::WriteBehind {
+        if self.cache().is_write_behind() {
             self.leading.fresh.lock().note(parent.node, inode.node);
             inode.way.note_change();
         }
@@ -89,7 +88,7 @@ impl<C: Completion> Fs<C> {
 
     /// Ships the syncs that the way to `inode` needs, without sending them. `None`: nothing is to be done. With no lock held.
     pub(super) fn ship_way(&self, inode: &Inode) -> Option<WaySync> {
-        if self.cache() != CacheMode::WriteBehind || self.is_way_synced(inode) {
+        if !self.cache().is_write_behind() || self.is_way_synced(inode) {
             return None;
         }
         let _namespace = self.lock_namespace();

@@ -3,6 +3,7 @@
 
 use crate::stream::change::Change;
 use crate::stream::notice::Expected;
+use crate::tuning::MACHINE_STATE_BYTES_MAX;
 
 /// Position of a shipped change in its session, or that nothing was shipped because no session is up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,8 +26,20 @@ pub enum Wait {
     Always,
     /// Any other change.
     UnlessWriteBehind,
+    /// A change of content so far into a file that it cannot be the NVRAM or TPM state of a virtual machine.
+    UnlessWriteBehindDisks,
     /// The kernel lets a sync or a close follow before the application goes on, and that waits for both.
     Later,
+}
+
+impl Wait {
+    /// That of an unsynced change of content that starts at `offset`.
+    pub(super) fn of_content(offset: u64) -> Wait {
+        match offset {
+            ..MACHINE_STATE_BYTES_MAX => Wait::UnlessWriteBehind,
+            _ => Wait::UnlessWriteBehindDisks,
+        }
+    }
 }
 
 /// How a request ends once replication has decided.

@@ -37,7 +37,18 @@ fn the_template_becomes_a_package_with_a_guest() {
     let [(name, text)] = &files[..] else {
         panic!("{files:?}")
     };
+    let has_machine_state = |text: &str| {
+        crate::Configuration::parse(text)
+            .unwrap()
+            .0
+            .has_machine_state()
+    };
+    assert!(!has_machine_state(text));
+    assert!(has_machine_state(
+        &text.replace(r#""TPM" value="no""#, r#""TPM" value="yes""#)
+    ));
     let text = with_guest(text, "erp").unwrap();
+    assert!(has_machine_state(&text));
     let package = crate::Package::read(
         &crate::Package::pack_files(&[(*name, text.as_bytes())].into()).unwrap(),
     )

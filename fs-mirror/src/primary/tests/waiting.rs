@@ -104,6 +104,26 @@ fn with_write_behind_only_syncs_wait() {
     stalled.finish_equal();
 }
 
+/// QEMU rewrites its NVRAM in place, and swtpm replaces its file.
+#[test]
+#[ignore = "needs root and FUSE"]
+fn regression_the_state_of_a_machine_waits_and_its_disk_does_not() {
+    let stalled = Stalled::new(CacheMode::WriteBehindDisks);
+    let (f, new) = (stalled.path("f"), stalled.path("new"));
+    let (disk, nvram) = (File::create(stalled.path("disk")).unwrap(), open(&f, 0));
+    let write_disk = || {
+        disk.write_all_at(b"data", crate::tuning::MACHINE_STATE_BYTES_MAX)
+            .unwrap()
+    };
+    stalled.play(write_disk, |()| {
+        nvram.write_all_at(b"key", 512 << 10).unwrap()
+    });
+    fs::write(&new, "sealed").unwrap();
+    stalled.play(write_disk, |()| fs::rename(&new, &f).unwrap());
+    drop((disk, nvram));
+    stalled.finish_equal();
+}
+
 #[test]
 #[ignore = "needs root and FUSE"]
 fn a_sync_after_a_queued_change_that_is_refused_waits_for_the_record() {

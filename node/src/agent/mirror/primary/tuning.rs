@@ -32,6 +32,7 @@ impl MirrorTuning {
             logs_resynced_files: asked.logs_reintegrated_files,
             cache: match (asked.gathers_writes, asked.queues_changes) {
                 (true, _) => CacheMode::WriteBack,
+                (false, true) if configuration.has_machine_state() => CacheMode::WriteBehindDisks,
                 (false, true) => CacheMode::WriteBehind,
                 (false, false) => CacheMode::WriteThrough,
             },

@@ -404,7 +404,7 @@ fn cache_word(report: &Report) -> &'static str {
     match mounted.or(report.tuning.map(|tuning| tuning.cache)) {
         Some(CacheMode::WriteThrough) => "writethrough",
         Some(CacheMode::WriteBack) => "writeback",
-        Some(CacheMode::WriteBehind) => "writebehind",
+        Some(CacheMode::WriteBehind | CacheMode::WriteBehindDisks) => "writebehind",
         None => "",
     }
 }
