@@ -172,9 +172,6 @@ macro_rules! scenarios {
             virtual_machine: "the template vm: a machine that counts on its disk is moved, paused and loses its server",
                 FormedWith(Starter::Qemu) => |arena| machine::virtual_machine(arena, Starter::Qemu),
                 15 s, limits [], tests [short];
-            virtual_machine_by_virsh: "the same with a domain of libvirt",
-                FormedWith(Starter::Libvirt) => |arena| machine::virtual_machine(arena, Starter::Libvirt),
-                50 s, limits [], tests [long];
             virtual_machine_from_vhdx: "the same with a disk from Hyper-V and emulated devices",
                 FormedWith(Starter::QemuFromVhdx) => |arena| machine::virtual_machine(arena, Starter::QemuFromVhdx),
                 15 s, limits [], tests [long];

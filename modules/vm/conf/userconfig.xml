@@ -1,4 +1,4 @@
-<!-- A virtual machine: QEMU boots DIR/disk.img, or libvirt starts DIR/domain.xml if that exists.
+<!-- A virtual machine without libvirt: QEMU boots DIR/disk.img.
      On each server: apt-get install qemu-system-x86; mkdir -p %DIR%
      On the RHEL family: dnf install qemu-kvm; mkdir -p %DIR% -->
 <safe>

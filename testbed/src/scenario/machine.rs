@@ -1,6 +1,5 @@
 //! The template `vm`, with a machine that is nothing but a boot sector.
 
-mod libvirt;
 mod uefi;
 
 pub(super) use uefi::with_uefi;
@@ -30,15 +29,13 @@ pub(crate) const COUNTER: &[&[u8]] = &[
     &[0xf4, 0xeb, 0xf0],                         // wait for the timer; jmp again
 ];
 
-/// Who starts the machine.
+/// How the machine is started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Starter {
     /// The module runs QEMU itself.
     Qemu,
     /// The same, with emulated devices and a disk that is converted from VHDX.
     QemuFromVhdx,
-    /// The module calls `virsh`.
-    Libvirt,
 }
 
 impl Starter {
@@ -48,12 +45,8 @@ impl Starter {
         if lacks("qemu-system-x86_64") {
             return Some("QEMU is not installed: tools/setup test".to_owned());
         }
-        if self == Starter::QemuFromVhdx && lacks("qemu-img") {
-            return Some("qemu-img is not installed: apt-get install qemu-utils".to_owned());
-        }
-        (self == Starter::Libvirt && (lacks("libvirtd") || lacks("virsh"))).then(|| {
-            "libvirt is not installed: apt-get install libvirt-daemon libvirt-clients".to_owned()
-        })
+        (self == Starter::QemuFromVhdx && lacks("qemu-img"))
+            .then(|| "qemu-img is not installed: apt-get install qemu-utils".to_owned())
     }
 }
 
@@ -96,18 +89,15 @@ pub(super) fn virtual_machine(arena: &mut Arena, starter: Starter) -> anyhow::Re
     figures.set("swap_ms", ms_since(begun));
 
     let (begun, root) = (wait::boot_ns(), arena.lab().root("s2"));
-    let pause = match starter {
-        Starter::Libvirt => libvirt::PAUSE.to_owned(),
-        Starter::Qemu | Starter::QemuFromVhdx => format!(
-            "cd $(find {} -name control.in -printf %h); pid=$(<pid); echo stop >control.in; tail -s 0.1 --pid=$pid -f /dev/null",
-            root.display()
-        ),
-    };
+    let pause = format!(
+        "cd $(find {} -name control.in -printf %h); pid=$(<pid); echo stop >control.in; tail -s 0.1 --pid=$pid -f /dev/null",
+        root.display()
+    );
     arena.run("s2", &pause)?;
     wait_counting(&reports)?;
     figures.set("restart_ms", ms_since(begun));
 
-    arena.run("s2", "ip link show master br0 | grep -E 'tap|vnet'")?;
+    arena.run("s2", "ip link show master br0 | grep tap")?;
     let cut = arena.lab_mut().power_cut("s2")?.done_ns;
     let numbers = wait_counting(&reports)?;
     figures.set("counts_again_ms", ms_since(cut));
@@ -137,9 +127,6 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
             "rm -rf {package} {directory}; mkdir {directory}; ip link show br0 || ip link add br0 type bridge"
         );
         arena.run(server, &prepare)?;
-        if starter == Starter::Libvirt {
-            arena.run(server, libvirt::START)?;
-        }
     }
     let settings = if starter == Starter::QemuFromVhdx {
         " FORMAT=qcow2 DEVICES=emulated"
@@ -151,8 +138,7 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
     run(&format!(
         "module new vm --template vm -o {package} --set DIR={directory} BRIDGE=br0 MEMORY=16 GRACE=0{settings}"
     ))?;
-    // Only now, so that the module starts a domain by its scripts, as in 0.3.
-    write_machine(arena, starter, reports)?;
+    write_machine(arena, reports)?;
     if starter == Starter::QemuFromVhdx {
         // The boot sector never flushes, so its disk must have no write cache.
         arena.run(
@@ -176,7 +162,7 @@ fn install(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()
 }
 
 /// Puts the files of the machine into the copy of s1.
-fn write_machine(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Result<()> {
+fn write_machine(arena: &Arena, reports: &Path) -> anyhow::Result<()> {
     let mut disk = COUNTER.concat();
     disk.resize(4 << 20, 0);
     disk[510..512].copy_from_slice(&[0x55, 0xaa]);
@@ -184,20 +170,11 @@ fn write_machine(arena: &Arena, starter: Starter, reports: &Path) -> anyhow::Res
     fs::write(below.join("disk.img"), disk)?;
     fs::write(reports, "")?;
     fs::set_permissions(reports, fs::Permissions::from_mode(0o666))?;
-    let (name, text) = match starter {
-        Starter::Libvirt => (
-            "domain.xml",
-            libvirt::domain(&arena.lab().data_path().join("vm/disk.img"), reports),
-        ),
-        Starter::Qemu | Starter::QemuFromVhdx => (
-            "options",
-            format!(
-                "-chardev\nfile,id=reports,append=on,path={}\n-device\nisa-debugcon,chardev=reports\n",
-                reports.display()
-            ),
-        ),
-    };
-    Ok(fs::write(below.join(name), text)?)
+    let options = format!(
+        "-chardev\nfile,id=reports,append=on,path={}\n-device\nisa-debugcon,chardev=reports\n",
+        reports.display()
+    );
+    Ok(fs::write(below.join("options"), options)?)
 }
 
 /// Returns all numbers that were reported.

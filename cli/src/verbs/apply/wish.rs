@@ -3,7 +3,7 @@
 use super::file::{Description, Module};
 use crate::failure::Failure;
 use crate::package;
-use module::template::{Family, Filling, Template};
+use module::template::{Family, Filling, Template, vm};
 use module::{Connection, Mode, Package};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -138,6 +138,21 @@ impl Wish {
             .collect();
         let bytes = Package::pack_files(&files).map_err(|error| error.to_string())?;
         let mut wish = Wish::of_package(filling.module, bytes, servers)?;
+        // The new scripts could neither check nor stop a guest that those of 0.4 have started.
+        let definitions = wish
+            .replicated
+            .iter()
+            .map(|directory| directory.join(vm::DEFINITION));
+        if let Some(path) = definitions
+            .filter(|_| filling.template.name == "vm")
+            .find(|path| path.exists())
+        {
+            return Err(format!(
+                "the template vm does not start {}; convert an installed module with `skcli protect --vm {name}`, and write `protect: {{vm: {name}}}` in a cluster file; create a new one with `skcli module new`, without --install",
+                path.display(),
+                name = filling.module
+            ));
+        }
         let preparation = filling.preparation(Family::local());
         wish.units = arguments(&preparation, "systemctl disable ");
         if !wish.has_copies {
@@ -206,4 +221,24 @@ fn arguments(preparation: &str, command: &str) -> Vec<String> {
         .filter(|word| !word.starts_with('-'))
         .map(str::to_owned)
         .collect()
+}
+
+#[test]
+fn the_template_vm_is_refused_for_a_domain_of_libvirt() {
+    let directory = tempfile::tempdir().unwrap();
+    let set = [
+        ("BRIDGE", "none"),
+        ("DIR", directory.path().to_str().unwrap()),
+    ];
+    let filling = Filling {
+        template: Template::named("vm").unwrap(),
+        module: "erp",
+        set: set
+            .map(|(word, value)| (word.to_owned(), value.to_owned()))
+            .into(),
+    };
+    let wish = || Wish::of_template(&filling, vec!["s1".to_owned(), "s2".to_owned()]);
+    wish().unwrap();
+    std::fs::write(directory.path().join(vm::DEFINITION), "<domain/>").unwrap();
+    assert!(wish().unwrap_err().contains("skcli protect --vm erp"));
 }

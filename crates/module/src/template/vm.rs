@@ -1,6 +1,6 @@
-//! Replaces the scripts of the template `vm` with `<guest>`. They start a transient domain, whose changes libvirt does not keep.
+//! Replaces the scripts of the template `vm` with `<guest>`. Up to 0.4, they started a transient domain, whose changes libvirt does not keep.
 
-/// The file in the replicated directory from which the scripts start a domain, and from which `<guest>` defines it once.
+/// The file in the replicated directory from which those scripts start a domain, and from which `<guest>` defines it once.
 pub const DEFINITION: &str = "domain.xml";
 /// The files that `<guest>` replaces.
 pub const SCRIPTS: [&str; 6] = [

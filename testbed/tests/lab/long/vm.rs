@@ -238,8 +238,13 @@ fn a_module_of_the_template_gets_an_alert_and_is_upgraded_while_it_runs() {
     let pair = hosts(Image::Vm);
     pair.on_both("mkdir /srv/erp");
     pair.run("s1", "cd /root; skcli module new erp --template vm --set BRIDGE=none; vm disk /srv/erp/erp.qcow2
-        vm xml erp 50 /srv/erp/erp.qcow2 uefi | sed \"s,<driver,& cache='none',; s,<nvram \\([^>]*\\)/>,<nvram \\1>/srv/erp/nvram</nvram>,\" >/srv/erp/domain.xml
-        skcli module install erp; skcli module prim erp --wait 90; skcli module second erp --server s2 --wait 90");
+        vm xml erp 50 /srv/erp/erp.qcow2 uefi | sed \"s,<driver,& cache='none',; s,<nvram \\([^>]*\\)/>,<nvram \\1>/srv/erp/nvram</nvram>,\" >/srv/erp/domain.xml");
+    // The essence of the scripts that the template had up to 0.4.
+    pair.run("s1", r#"cd /root/erp/bin
+        printf '%s\n' '#!/bin/sh' 'mkdir -p "$SAFEUSERVAR/run" && touch "$SAFEUSERVAR/run/libvirt" && virsh create /srv/erp/domain.xml' >start_prim
+        printf '%s\n' '#!/bin/sh' 'virsh destroy erp || true' >stop_prim
+        printf '%s\n' '#!/bin/sh' 'skcli module set -r "$2" -v up; exec sleep infinity' >check_machine"#);
+    pair.run("s1", "cd /root; skcli module install erp; skcli module prim erp --wait 90; skcli module second erp --server s2 --wait 90");
     let client = Client::start(&pair.lab, 50);
     client.mark_firmware(1);
     pair.run("s1", "virsh snapshot-create-as erp update --disk-only");

@@ -338,4 +338,6 @@ fn firmware_and_tpm_keep_their_state_in_the_directory() {
     server.write("data/uefi-vars.fd", "of another size");
     refuses(&server, "start_prim", &modern, "a firmware other than");
     refuses(&server, "prestart", &[("TPM", "on")], "write yes or no");
+    server.write("data/domain.xml", "<domain/>");
+    refuses(&server, "start_prim", &plain, "skcli protect --vm");
 }
