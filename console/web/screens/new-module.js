@@ -74,10 +74,10 @@ function Words({ template, draft: { values, bind } }) {
 
 /** @param {{template: TemplateView, wish: Wish}} props */
 function Preparation({ template, wish }) {
-  const line = template.words.reduce(
-    (text, each) => text.replaceAll(`%${each.name}%`, () => forShell(valueOfWord(each, wish))),
-    template.preparation,
-  );
+  const line = template.preparation.replace(/%(\w+)%/g, (whole, name) => {
+    const found = template.words.find((each) => each.name === name);
+    return found ? forShell(valueOfWord(found, wish)) : whole;
+  });
   return html`<div><h3>${t("preparation")}</h3><${Copyable} text=${line} /></div>`;
 }
 

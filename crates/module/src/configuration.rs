@@ -39,6 +39,7 @@ pub use heart::{Heart, Heartbeat};
 pub use matching::Matching;
 pub use names::{NameUse, Names};
 pub use probe_protocol::ProbeProtocol;
+pub(crate) use reading::is_macro_name;
 pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication, ReplicationTuning, Schedule};
 pub use routes::Routes;
 pub use service::{Boot, Mode, Service};

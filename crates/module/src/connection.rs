@@ -54,8 +54,7 @@ impl Connection {
 pub fn macro_value(configuration: &str, word: &str) -> Option<String> {
     let (_, rest) = configuration.split_once(&format!("<macro name=\"{word}\" value=\""))?;
     let (value, _) = rest.split_once('"')?;
-    let value = value.replace("&quot;", "\"").replace("&lt;", "<");
-    Some(value.replace("&amp;", "&"))
+    crate::literal::text_of_literal(value)
 }
 
 #[cfg(test)]

@@ -38,6 +38,18 @@ pub fn append(text: &str, section: &str, element: &str) -> Option<String> {
     }
 }
 
+/// The offset just after the start tag of the root element.
+pub(crate) fn start_of_content(text: &str) -> Option<usize> {
+    let mut reader = Reader::from_str(text);
+    loop {
+        match reader.read_event().ok()? {
+            Event::Start(_) => return usize::try_from(reader.buffer_position()).ok(),
+            Event::Eof => return None,
+            _ => {}
+        }
+    }
+}
+
 /// The place of `drillat` in `<service>` with the space before it, and its value. Without one, the place is the end of that tag.
 fn find_drill(text: &str) -> Option<(std::ops::Range<usize>, Option<&str>)> {
     let mut reader = Reader::from_str(text);

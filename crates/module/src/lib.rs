@@ -18,6 +18,7 @@ mod error;
 mod expression;
 mod fstab;
 pub mod hosts;
+mod literal;
 mod nearest;
 mod notice;
 mod package;
@@ -43,6 +44,7 @@ pub use edit::{append, drill_of, with_drill};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
 pub use fstab::missing_disk;
+pub use literal::{define_literals, literal};
 pub use notice::Notice;
 pub use package::{
     ASKED_SCRIPTS, CONFIGURATION, EntryProblem, PACKAGE_BYTES_MAX, Package, PackageError,

@@ -14,8 +14,8 @@ pub mod vm;
 
 pub use filling::{Filling, TemplateError};
 
-use crate::Mode;
 use crate::package::CONFIGURATION;
+use crate::{Mode, define_literals, literal};
 
 const PREPARATION: &str = "On each server:";
 const RHEL_PREPARATION: &str = "On the RHEL family:";
@@ -143,11 +143,15 @@ impl Template {
             Family::Debian => debian,
             Family::Rhel => rhel,
         };
-        self.words()
-            .iter()
-            .fold(commands.trim().to_owned(), |text, word| {
-                text.replace(&format!("%{}%", word.name), &value(word))
-            })
+        // In one pass, because a value may itself look like a macro.
+        let words = self.words();
+        let fill = |part: &str| {
+            words
+                .iter()
+                .find(|word| word.name == part)
+                .map_or_else(|| part.to_owned(), &value)
+        };
+        commands.trim().split('%').map(fill).collect()
     }
 
     /// The files of a module. `value` returns that of a word.
@@ -156,12 +160,15 @@ impl Template {
             let lines = text.lines().map(|line| match Word::read(line) {
                 Some(word) if *path == CONFIGURATION => line.replacen(
                     &format!("value=\"{}\"", word.default),
-                    &format!("value=\"{}\"", escaped(&value(&word))),
+                    &format!("value=\"{}\"", literal(&value(&word))),
                     1,
                 ),
                 Some(_) | None => line.to_owned(),
             });
-            (*path, lines.map(|line| line + "\n").collect())
+            (
+                *path,
+                define_literals(lines.map(|line| line + "\n").collect()),
+            )
         };
         self.files.iter().map(fill).collect()
     }
@@ -183,11 +190,14 @@ impl Template {
     }
 }
 
-/// The text as the value of an attribute.
+/// The text as the value of an XML attribute, in which a line end or tab would become a space. A configuration needs [`literal`].
 pub fn escaped(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('"', "&quot;")
+        .replace('\t', "&#9;")
+        .replace('\n', "&#10;")
+        .replace('\r', "&#13;")
 }
 
 #[cfg(test)]

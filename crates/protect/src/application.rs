@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use module::template::escaped;
-use module::{CREATED_BY_PROTECT, Matching};
+use module::{CREATED_BY_PROTECT, Matching, define_literals, literal};
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::Names;
@@ -183,7 +182,7 @@ impl Application {
             let inside = elements("notreplicated path", inside.map(|it| it.display())).concat();
             format!(
                 r#"<replicated dir="{}">{inside}</replicated>"#,
-                escaped(&directory.display().to_string())
+                literal(&directory.display().to_string())
             )
             .replace("\"></replicated>", "\"/>")
         };
@@ -236,7 +235,7 @@ impl Application {
             ),
             section("systemd", "", elements("unit name", &self.units)),
             String::from_iter(self.compose.iter().map(|it| {
-                let (engine, projects, directory) = (it.engine.name(), escaped(&it.names()), it.directory.display());
+                let (engine, projects, directory) = (it.engine.name(), literal(&it.names()), literal(&it.directory.to_string_lossy()));
                 format!("    <compose engine=\"{engine}\" projects=\"{projects}\" dir=\"{directory}\"/>\n")
             })),
             section(
@@ -261,18 +260,18 @@ impl Application {
                     .chain(self.port_checkers(address)),
             ),
         ];
-        format!(
+        define_literals(format!(
             "{CREATED_BY_PROTECT}\n<safe>\n  <service mode=\"{mode}\">\n{}  </service>\n</safe>\n",
             sections.concat()
-        )
+        ))
     }
 }
 
-/// `<START="VALUE"/>` for each value.
+/// `<START="VALUE"/>` for each value. The finished configuration needs [`define_literals`].
 pub fn elements(start: &str, values: impl IntoIterator<Item = impl ToString>) -> Vec<String> {
     values
         .into_iter()
-        .map(|it| format!(r#"<{start}="{}"/>"#, escaped(&it.to_string())))
+        .map(|it| format!(r#"<{start}="{}"/>"#, literal(&it.to_string())))
         .collect()
 }
 
@@ -291,7 +290,7 @@ mod tests {
 
     #[test]
     fn paths_stay_text_in_the_configuration() {
-        let odd = PathBuf::from("/srv/a \"b\" <c> & --> 5%");
+        let odd = PathBuf::from("/srv/a \"b\" <c> & --> 5% %NAME%");
         let application = Application {
             units: vec!["shop.service".to_owned()],
             replicated: [(odd.clone(), String::new())].into(),

@@ -21,6 +21,7 @@ mod life;
 mod long;
 mod maintenance;
 mod no_loss;
+mod paths;
 mod recovery;
 mod rejoin;
 mod resync;

@@ -322,7 +322,7 @@ impl Reading {
 }
 
 /// A name usable as `%NAME%`, and as a variable of a script.
-pub(super) fn is_macro_name(name: &str) -> bool {
+pub(crate) fn is_macro_name(name: &str) -> bool {
     let mut bytes = name.bytes();
     bytes
         .next()

@@ -12,9 +12,17 @@ pub(super) fn is_none(value: &str) -> bool {
 /// The configuration for servers behind a balancer. Checkers look at their own server, and scripts get the address that stands for all.
 pub(super) fn without_address(configuration: &str) -> String {
     let instead = "No virtual address: a load balancer polls each server at http://SERVER:9010/var/modules/MODULE/ready.txt";
-    without(configuration, ADDRESS, "vip", instead)
+    let text = without(configuration, ADDRESS, "vip", instead);
+    // The macros come first, and their values are the user's text.
+    let (macros, service) = text.split_at(
+        text.rfind("<macro ")
+            .and_then(|last| Some(last + text[last..].find('\n')?))
+            .unwrap_or(0),
+    );
+    let service = service
         .replace("addr=\"%ADDRESS%\"", "addr=\"127.0.0.1\"")
-        .replace("%ADDRESS%", "0.0.0.0")
+        .replace("%ADDRESS%", "0.0.0.0");
+    format!("{macros}{service}")
 }
 
 /// The configuration of a mirror that replicates nothing.

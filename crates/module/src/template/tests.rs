@@ -127,3 +127,25 @@ fn scripts_sync_files_with_an_option() {
         }
     }
 }
+
+#[test]
+fn regression_no_macro_is_expanded_in_a_value() {
+    let odd = "/srv/%PORT%/%ADDRESS%/%UNKNOWN%";
+    for address in ["10.0.0.100", "none"] {
+        let filling = Filling {
+            template: Template::named("nginx").unwrap(),
+            module: "web",
+            set: [("DIR", odd), ("ADDRESS", address)]
+                .map(|(word, value)| (word.to_owned(), value.to_owned()))
+                .into(),
+        };
+        let files = filling.files().unwrap();
+        let (_, text) = files
+            .iter()
+            .find(|(path, _)| *path == CONFIGURATION)
+            .unwrap();
+        let (configuration, _) = crate::Configuration::parse(text).unwrap();
+        assert_eq!(configuration.rfs.directories[0].to_str(), Some(odd));
+        assert!(filling.preparation(Family::Debian).contains(odd));
+    }
+}

@@ -285,6 +285,7 @@ fn extended(
             })?;
         }
     }
+    let text = module::define_literals(text);
     let text = module::declared_as_utf8(&text);
     files.insert(CONFIGURATION, text.as_bytes());
     Package::pack_files(&files).map_err(|it| Refusal::failed(WHAT, chain(it)))

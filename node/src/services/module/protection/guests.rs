@@ -10,8 +10,8 @@ use api::v1::{
     ProtectRequest,
 };
 use consensus::state::{MirrorRecord, ModuleName, Wanted};
-use module::template::{escaped, vm};
-use module::{CONFIGURATION, Package};
+use module::template::vm;
+use module::{CONFIGURATION, CREATED_BY_PROTECT, Package};
 use protect::application::elements;
 use protect::guest::Guest;
 use protect::guest::adoption::ConvertGuest;
@@ -364,9 +364,9 @@ fn configuration(layout: &Layout) -> String {
         layout.directories.iter().map(|it| it.display()),
     )
     .join("\n      ");
-    let name = escaped(&layout.summary.name);
-    format!(
-        r#"<!-- Created by skcli protect. -->
+    let name = module::literal(&layout.summary.name);
+    module::define_literals(format!(
+        r#"{CREATED_BY_PROTECT}
 <safe>
   <service mode="mirror">
     <rfs cache="writebehind" verifyat="0 3 1 * *">
@@ -376,7 +376,7 @@ fn configuration(layout: &Layout) -> String {
   </service>
 </safe>
 "#
-    )
+    ))
 }
 
 fn plan(layout: &Layout, module: &str, [here, there]: [&str; 2]) -> Plan {
