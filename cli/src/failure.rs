@@ -194,9 +194,9 @@ impl Failure {
             Failure::Configuration { file, check, .. } => {
                 // Within a package the configuration is no file that could be checked alone.
                 let package = file.ancestors().nth(2).filter(|above| above.is_file());
-                format!("{check} {}", package.unwrap_or(file).display())
+                format!("{check} {}", quoted(package.unwrap_or(file)))
             }
-            Failure::Package { file, .. } => format!("{CHECK_MODULE} {}", file.display()),
+            Failure::Package { file, .. } => format!("{CHECK_MODULE} {}", quoted(file)),
             Failure::Io { .. } => String::new(),
         }
     }
@@ -215,9 +215,13 @@ fn start_command(socket: &Path) -> String {
         .and_then(|path| path.strip_suffix("/run/sidekick/control.sock"));
     match root {
         Some("") => "systemctl start sidekick".to_owned(),
-        Some(root) => format!("sknode --root {root}"),
+        Some(root) => module::shell_words(&["sknode", "--root", root]),
         None => "sknode".to_owned(),
     }
+}
+
+fn quoted(path: &Path) -> String {
+    crate::platform::shell_words(&[path.display().to_string()])
 }
 
 fn exit_code_of(code: Code) -> u8 {

@@ -35,7 +35,10 @@ impl Contexts {
         let shown = path.display();
         if platform::is_open_to_others(&fs::metadata(path).map_err(failed)?) {
             let what = format!("{shown} contains tokens and is accessible to other users");
-            return Err(usage(what, &format!("chmod 600 {shown}")));
+            return Err(usage(
+                what,
+                &module::shell_words(&["chmod", "600", &path.to_string_lossy()]),
+            ));
         }
         // The text of the error could quote a token.
         serde_json::from_slice(&fs::read(path).map_err(failed)?).map_err(|error| {

@@ -193,7 +193,10 @@ impl Run<'_> {
                 let why = format!(
                     "{directory} belongs on the disk that /etc/fstab names for {point}, which is not mounted"
                 );
-                let next = format!("mount {point}    # then repeat the command");
+                let next = format!(
+                    "{}    # then repeat the command",
+                    module::shell_words(&["mount", &point.to_string()])
+                );
                 return Err(stopped(Code::FailedPrecondition, &why, &next));
             }
         }

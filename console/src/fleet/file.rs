@@ -117,7 +117,8 @@ fn read_secret(path: &Path) -> anyhow::Result<String> {
     let (mode, shown) = (fs::metadata(path)?.permissions().mode(), path.display());
     ensure!(
         mode & 0o007 == 0,
-        "{shown} contains secrets, and is accessible to all users; next: chmod o= {shown}"
+        "{shown} contains secrets, and is accessible to all users; next: {}",
+        module::shell_words(&["chmod", "o=", &path.to_string_lossy()])
     );
     Ok(text)
 }

@@ -95,14 +95,14 @@ fn private_text(path: &Path) -> Result<String, String> {
     }
     if facts.uid() != 0 {
         return Err(format!(
-            "does not belong to root: run `chown root {}`",
-            path.display()
+            "does not belong to root: run `{}`",
+            module::shell_words(&["chown", "root", &path.to_string_lossy()])
         ));
     }
     if facts.mode() & 0o077 != 0 {
         return Err(format!(
-            "is accessible to users other than root: run `chmod 600 {}`",
-            path.display()
+            "is accessible to users other than root: run `{}`",
+            module::shell_words(&["chmod", "600", &path.to_string_lossy()])
         ));
     }
     let mut bytes = Vec::new();

@@ -68,7 +68,7 @@ fn read_private(file: &Path, metadata: &std::fs::Metadata, kind: &str) -> Result
                 "the {kind} in {} is accessible to other users",
                 file.display()
             ),
-            next: format!("chmod 600 {}", file.display()),
+            next: module::shell_words(&["chmod", "600", &file.to_string_lossy()]),
         });
     }
     let bytes = crate::package::read_file(file)?;

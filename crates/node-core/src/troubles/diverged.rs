@@ -115,8 +115,8 @@ fn unsaved(input: &HealthInput<'_>, record: &MirrorRecord, server: ServerId) -> 
     let mut next = format!("skcli module diverged {module}");
     if unsaved.has_failed {
         // The slash follows a symbolic link. With `--parents` the target must exist, so the placeholder itself discards nothing.
-        let quoted = |path: &String| format!("'{}/'", path.replace('\'', r"'\''"));
-        let sources = Vec::from_iter(record.directories.iter().map(quoted)).join(" ");
+        let sources = record.directories.iter().map(|path| format!("{path}/"));
+        let sources = module::shell_words(&Vec::from_iter(sources));
         next = format!(
             "(cd / && cp -a --parents {sources} /OTHER/DISK && sync -f /OTHER/DISK) && {next} --server {member} --discard {set}    # on {member}"
         );

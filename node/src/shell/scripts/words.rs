@@ -29,7 +29,7 @@ pub fn write_safekit(directory: &Path, programs: &Path, root: &Path) -> io::Resu
 
 /// One word of a shell.
 pub(super) fn quoted(path: &Path) -> String {
-    format!("'{}'", path.to_string_lossy().replace('\'', "'\\''"))
+    module::shell_words(&[path.to_string_lossy()])
 }
 
 #[cfg(test)]

@@ -96,8 +96,9 @@ pub(super) fn message(bypass: &Bypass, directory: &Path) -> String {
             holder.way_out()
         ),
         Bypass::BindMount(point) => format!(
-            "the bind mount {0} uses {directory} without the module, and writes to it would not be replicated. Mount it in start_prim instead, and type: umount {0}; the module then starts automatically",
-            point.display()
+            "the bind mount {0} uses {directory} without the module, and writes to it would not be replicated. Mount it in start_prim instead, and type: {1}; the module then starts automatically",
+            point.display(),
+            module::shell_words(&["umount", &point.to_string_lossy()])
         ),
         Bypass::Volume(holder, path) => format!(
             "{} (process {}) uses {directory} without the module: its container or mount namespace has it at {}, and writes there would not be replicated. Stop the container, or type: {}; the module then starts automatically",

@@ -134,7 +134,8 @@ fn switch(
             names.join(" and ")
         );
         let next = format!(
-            "skcli cluster tiebreaker set --switch {agent} --options {}=FILE",
+            "skcli cluster tiebreaker set --switch {} --options {}=FILE",
+            module::shell_words(&[agent]),
             names.join("=FILE,")
         );
         return Err(Refusal::invalid(WHAT, why).next(next));

@@ -385,7 +385,10 @@ async fn check_directories(
         Ok(Ok(Ok((Some(missing), _)))) => {
             let missing = missing.display();
             let why = format!("{missing} is not a directory on this server");
-            Err(Refusal::not_now(what, why).next(format!("mkdir -p {missing}    # on {name}")))
+            Err(Refusal::not_now(what, why).next(format!(
+                "{}    # on {name}",
+                module::shell_words(&["mkdir", "-p", &missing.to_string()])
+            )))
         }
         Ok(Err(error)) => Err(Refusal::failed(what, chain(error))),
         Err(_) => {
@@ -398,7 +401,10 @@ async fn check_directories(
 pub(crate) fn not_mounted(what: &str, name: &MemberName, point: &Path) -> Refusal {
     let point = point.display();
     let why = format!("the disk that /etc/fstab names for {point} is not mounted on {name}");
-    Refusal::not_now(what, why).next(format!("mount {point}    # on {name}"))
+    Refusal::not_now(what, why).next(format!(
+        "{}    # on {name}",
+        module::shell_words(&["mount", &point.to_string()])
+    ))
 }
 
 /// The directories outside our own mounts. A look below such a mount could hang, because it may be waiting for this very
