@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::ops::ControlFlow;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -85,11 +85,34 @@ impl ReplicatedTree<'_> {
     /// `None` when the path does not lead to a directory of this file system.
     fn open_below(&self, path: &[u8]) -> Result<Option<Dir>, Errno> {
         let path = if path.is_empty() { b"." } else { path };
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOATIME | OFlags::CLOEXEC;
-        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
-        match openat2(self.root, path, flags, Mode::empty(), resolve) {
+        match open_directory(self.root, path) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::XDEV) => Ok(None),
             opened => opened.and_then(Dir::new).map(Some),
         }
+    }
+}
+
+/// Opens `path` in several steps if it is too long for one system call.
+fn open_directory(top: BorrowedFd<'_>, mut path: &[u8]) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOATIME | OFlags::CLOEXEC;
+    let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
+    let mut reached: Option<OwnedFd> = None;
+    loop {
+        let from = reached.as_ref().map_or(top, AsFd::as_fd);
+        let Some(start) = path.get(..libc::PATH_MAX as usize) else {
+            return openat2(from, path, flags, Mode::empty(), resolve);
+        };
+        let slash = start
+            .iter()
+            .rposition(|byte| *byte == b'/')
+            .ok_or(Errno::NAMETOOLONG)?;
+        reached = Some(openat2(
+            from,
+            &path[..slash],
+            flags,
+            Mode::empty(),
+            resolve,
+        )?);
+        path = &path[slash + 1..];
     }
 }
