@@ -14,6 +14,10 @@ use crate::state::ServerId;
 /// The last signs of life (heartbeats received and answered), and the members that the others say they hear.
 pub(crate) struct Heard {
     last: Mutex<BTreeMap<(ServerId, usize), BootTime>>,
+    /// The last heartbeat from each member, which shows that it can call this one.
+    calls: Mutex<BTreeMap<ServerId, BootTime>>,
+    /// The last response from each member, which shows that this one can call it.
+    responses: Mutex<BTreeMap<ServerId, BootTime>>,
     /// Of the newest heartbeat that was answered.
     round_trips: Mutex<BTreeMap<(ServerId, usize), Duration>>,
     reports: Mutex<BTreeMap<ServerId, BTreeSet<ServerId>>>,
@@ -29,6 +33,8 @@ impl Heard {
     pub(crate) fn new(fresh: Duration) -> Heard {
         Heard {
             last: Mutex::default(),
+            calls: Mutex::default(),
+            responses: Mutex::default(),
             round_trips: Mutex::default(),
             reports: Mutex::default(),
             durable: Mutex::default(),
@@ -37,8 +43,36 @@ impl Heard {
         }
     }
 
-    pub(crate) fn note(&self, server: ServerId, lan: usize, at: BootTime) {
+    /// Notes a heartbeat of `server`.
+    pub(crate) fn note_call(&self, server: ServerId, lan: usize, at: BootTime) {
         self.last.lock().insert((server, lan), at);
+        self.calls.lock().insert(server, at);
+    }
+
+    /// Notes a response of `server` to a heartbeat.
+    pub(crate) fn note_response(&self, server: ServerId, lan: usize, at: BootTime) {
+        self.last.lock().insert((server, lan), at);
+        self.responses.lock().insert(server, at);
+    }
+
+    /// Time since the last heartbeat of `server`.
+    pub(crate) fn call_age(&self, server: ServerId) -> Option<Duration> {
+        self.calls.lock().get(&server).copied().map(clock::since)
+    }
+
+    /// Time since `server` last responded to a heartbeat.
+    pub(crate) fn response_age(&self, server: ServerId) -> Option<Duration> {
+        self.responses
+            .lock()
+            .get(&server)
+            .copied()
+            .map(clock::since)
+    }
+
+    /// True when `server` has responded a moment ago.
+    pub(crate) fn responds(&self, server: ServerId) -> bool {
+        self.response_age(server)
+            .is_some_and(|age| age <= self.fresh)
     }
 
     /// Notes that `server` has answered the heartbeat that was `sent` then.

@@ -38,7 +38,7 @@ use crate::liveness::{
 };
 use crate::raft::log::LogMarks;
 use crate::raft::machine::Applied;
-use crate::state::{ClusterState, Incarnation, ServerId};
+use crate::state::{ClusterState, Command, Incarnation, ServerId};
 
 /// Opinions that wait to be proposed; the voter forms one that does not fit again 200 ms later.
 const ACTIONS_MAX: usize = 64;
@@ -51,6 +51,12 @@ pub(crate) struct Liveness {
     cores: Mutex<Cores>,
     /// Wakes the task of the keeper while that is idle.
     keeper_woken: Notify,
+    /// Makes the next heartbeat leave immediately.
+    beat_wanted: Notify,
+    /// Wakes those that wait for a response to a heartbeat.
+    responded: Notify,
+    /// Closes the open connections of heartbeats.
+    reconnect: Notify,
     /// Changes whenever the keeper has decided something.
     pub(crate) kept: watch::Sender<()>,
     /// Why the task of the keeper has ended.
@@ -94,6 +100,9 @@ impl Liveness {
                 log,
                 cores: Mutex::new(cores),
                 keeper_woken: Notify::new(),
+                beat_wanted: Notify::new(),
+                responded: Notify::new(),
+                reconnect: Notify::new(),
                 kept: watch::Sender::default(),
                 failure: watch::Sender::default(),
                 pulses: pulses::Pulses::default(),
@@ -108,7 +117,7 @@ impl Liveness {
         let mut cores = self.cores.lock();
         cores.catch_up(self);
         let now = clock::now();
-        self.heard.note(heartbeat.from, heartbeat.lan, now);
+        self.heard.note_call(heartbeat.from, heartbeat.lan, now);
         let verdict = cores.watcher.on_heartbeat(heartbeat, now);
         (verdict, cores.watcher.committed_run(heartbeat.from))
     }
@@ -146,9 +155,33 @@ impl Liveness {
         let mut cores = self.cores.lock();
         let state = cores.catch_up(self);
         let now = clock::now();
-        self.heard.note(voter, lan, now);
+        self.heard.note_response(voter, lan, now);
+        cores.watcher.on_response(voter, now);
         cores.holder.on_answer(voter, sent, lease_ns, now);
         cores.publish_lease(&state, now);
+        self.responded.notify_waiters();
+    }
+
+    /// Returns when the keeper lets this leader append `command`, which has just arrived. The caller sets the deadline.
+    pub(crate) async fn await_right_to_append(&self, command: &Command) {
+        let arrived = clock::now();
+        let may_append = || self.cores.lock().keeper.may_append(command, arrived);
+        if may_append() {
+            return;
+        }
+        let mut kept = self.kept.subscribe();
+        self.beat_wanted.notify_one();
+        loop {
+            let responded = self.responded.notified();
+            if may_append() {
+                return;
+            }
+            tokio::select! {
+                () = responded => {}
+                // The sender lives as long as `self`.
+                _ = kept.changed() => {}
+            }
+        }
     }
 
     /// Notes that `voter` says that this member was removed from the cluster.

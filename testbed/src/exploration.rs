@@ -28,7 +28,7 @@ mod world;
 mod tests;
 
 pub use model::Bounds;
-pub use pair::{PAIR_CASES, PairBounds, explore_pair, pair_case_for};
+pub use pair::{PairBounds, explore_pair, pair_case_for, pair_cases};
 pub use search::{ExplorationCase, ExplorationOutcome, explore};
 pub use world::Begin;
 

@@ -22,6 +22,7 @@ mod daemon;
 mod desk;
 mod ending;
 mod faults;
+mod firewall;
 mod gate;
 mod genesis;
 mod intake;

@@ -59,4 +59,6 @@ pub enum NoGrant {
     Declared,
     /// The sender has not applied the entry that may have taken a role from it.
     Behind,
+    /// This voter holds the third vote, and the sender does not respond to its heartbeats, so the sender cannot follow the log.
+    OneWay,
 }

@@ -5,6 +5,7 @@
 
 mod asking;
 mod contact;
+mod one_way;
 mod record;
 mod shutdown;
 mod takeover;
@@ -38,6 +39,8 @@ pub enum KeeperAction {
     Propose(Command, String),
     /// Append a configuration in which this server votes alone, and this proposal. A run is told so once for each takeover by hand.
     Seize(Proposal),
+    /// Close the connections that carry the heartbeats of this server, and open new ones.
+    Reconnect,
 }
 
 /// What Raft and its log say.
@@ -51,6 +54,8 @@ pub struct LogFacts {
     pub has_third_voter: bool,
     /// Raft's configuration is committed, and has the voters of the applied state.
     pub is_configured: bool,
+    /// For how long Raft or a proposal has been failing to connect to the other server; 0 if neither is.
+    pub unconnected_ns: u64,
 }
 
 /// ```text
@@ -436,6 +441,7 @@ impl VoteKeeper {
             if self.note.rejoin.is_none() && self.view.kind.is_some() {
                 self.advance(now);
                 actions.extend(self.next_question(now));
+                actions.extend(self.check_connections(now));
             }
             actions.extend(self.next_proposal(now));
         }

@@ -4,6 +4,7 @@ mod clones;
 mod hearts;
 mod keeper;
 mod lease;
+mod one_way;
 mod skew;
 mod switch;
 mod voters;

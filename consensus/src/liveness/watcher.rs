@@ -137,6 +137,8 @@ struct Watched {
     since: BootTime,
     /// The newest heartbeat.
     newest: Option<Newest>,
+    /// When it last responded to a heartbeat of this voter.
+    responded: BootTime,
     /// The highest log index that its present run has reported as applied.
     applied: u64,
     /// The time of the last heartbeat per LAN, for evidence.
@@ -236,6 +238,7 @@ impl Watcher {
                 role_change_index: 0,
                 since: now,
                 newest: None,
+                responded: now,
                 applied: 0,
                 lans: BTreeMap::new(),
                 unannounced: None,
@@ -269,7 +272,17 @@ impl Watcher {
         if !self.is_known {
             return HeartbeatVerdict::NoGrant(NoGrant::OwnStartNotApplied);
         }
+        if self.holds_third_vote && watched.is_one_way() {
+            return HeartbeatVerdict::NoGrant(NoGrant::OneWay);
+        }
         watched.answer(heartbeat, now)
+    }
+
+    /// Notes that `server` has responded to a heartbeat, with or without a grant.
+    pub fn on_response(&mut self, server: ServerId, now: BootTime) {
+        if let Some(watched) = self.watched.get_mut(&server) {
+            watched.responded = now;
+        }
     }
 
     /// Restarts the wait for each member while this voter has no quorum. Call this before every [`Self::on_tick`].
@@ -308,6 +321,7 @@ impl Watcher {
             my_name,
             announce_after_ns: self.profile.announce_after_ns(),
             may_declare: self.is_voter,
+            holds_third_vote: self.holds_third_vote,
             now,
         };
         let opinions = self
@@ -483,15 +497,26 @@ impl Watched {
         }
     }
 
+    /// True when the member's heartbeats have continued although it has stopped responding. It cannot receive the log from this voter.
+    fn is_one_way(&self) -> bool {
+        self.newest.is_some_and(|newest| {
+            newest.received.ns_since(self.responded) > self.timing.lease_ns / 2
+        })
+    }
+
     /// The meaning of the member's silence, or of its heartbeats, at this moment.
-    fn sign(&self, announce_after_ns: u64, now: BootTime) -> Sign {
-        let is_over = |first: BootTime| now.ns_since(first) > announce_after_ns;
+    fn sign(&self, look: Look<'_>) -> Sign {
+        let now = look.now;
+        let is_over = |first: BootTime| now.ns_since(first) > look.announce_after_ns;
         let declare_after_ns = self.timing.declare_after_ns();
         let unannounced = self
             .unannounced
             .map(|(_, first)| first)
             .filter(|first| is_over(*first));
-        let heard = self.newest.map(|newest| newest.received);
+        let heard = match look.holds_third_vote && self.is_one_way() {
+            true => Some(self.responded),
+            false => self.newest.map(|newest| newest.received),
+        };
         let last = unannounced.or(heard).unwrap_or(self.since).max(self.since);
         let silent_ns = now.ns_since(last);
         let is_recent = |at: BootTime| now.ns_since(at) <= declare_after_ns;
@@ -505,7 +530,7 @@ impl Watched {
     }
 
     fn look(&mut self, server: ServerId, look: Look<'_>) -> Option<WatcherAction> {
-        let sign = self.sign(look.announce_after_ns, look.now);
+        let sign = self.sign(look);
         let is_silent = match sign {
             Sign::Silent { .. } if !look.may_declare => return None,
             Sign::Silent { .. } => true,
@@ -570,6 +595,8 @@ struct Look<'a> {
     announce_after_ns: u64,
     /// This member has a vote. Without one it only withdraws declarations that it made when it had one.
     may_declare: bool,
+    /// This member holds the third vote, so no other member can send the log to its peer.
+    holds_third_vote: bool,
     now: BootTime,
 }
 
@@ -601,6 +628,13 @@ impl fmt::Display for Evidence<'_> {
             return write!(
                 f,
                 "{voter} has had heartbeats from run {run} of {server} for {since:.1} s, but its start is not committed"
+            );
+        }
+        if self.look.holds_third_vote && self.watched.is_one_way() {
+            return write!(
+                f,
+                "{voter} got no response from {server} for {:.1} s, although its heartbeats arrive; check the firewalls between them",
+                seconds(silent_ns)
             );
         }
         write!(

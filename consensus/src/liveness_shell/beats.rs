@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,7 +78,10 @@ impl Beats {
             let next = self.beat();
             let period = Duration::from_nanos(next.timing.heartbeat_ns);
             sender.send_replace(next);
-            sleep_until(began + self.liveness.pulses.period(period)).await;
+            tokio::select! {
+                () = sleep_until(began + self.liveness.pulses.period(period)) => {}
+                () = self.liveness.beat_wanted.notified() => {}
+            }
         }
     }
 
@@ -89,7 +93,7 @@ impl Beats {
         let hears = state
             .voters()
             .into_iter()
-            .filter(|voter| self.heard.is_fresh_any(*voter))
+            .filter(|voter| self.heard.responds(*voter))
             .map(|voter| voter.0)
             .collect();
         Beat {
@@ -221,12 +225,14 @@ impl HeartbeatLink {
         }
     }
 
-    /// Sends each beat and takes the answers until the voter falls silent.
+    /// Sends each beat and takes the answers until the voter falls silent, or the keeper wants a new connection.
     async fn exchange(
         &mut self,
         queue: mpsc::Sender<Heartbeat>,
         mut answers: Streaming<HeartbeatAnswer>,
     ) {
+        let liveness = self.liveness.clone();
+        let mut reconnect = pin!(liveness.reconnect.notified());
         let mut silent_from = Instant::now() + self.silence_max();
         loop {
             tokio::select! {
@@ -249,6 +255,7 @@ impl HeartbeatLink {
                     let _ = queue.try_send(self.heartbeat());
                 }
                 () = sleep_until(silent_from) => return,
+                () = &mut reconnect => return,
             }
         }
     }

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, pending};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, sleep};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::Liveness;
 use super::declare::propose;
@@ -103,6 +103,12 @@ impl Keeping {
                             sleep(SEIZE_AGAIN).await;
                         }
                     }
+                    KeeperAction::Reconnect => {
+                        warn!(
+                            "the other server accepts no new connection, so this server cannot commit and will take the third vote; check the firewalls between them"
+                        );
+                        self.liveness.reconnect.notify_waiters();
+                    }
                     KeeperAction::Save(note) => {
                         self.log.save_note(&note).await?;
                         self.liveness.with_keeper(|keeper| keeper.on_saved(note));
@@ -110,7 +116,7 @@ impl Keeping {
                     }
                 }
             }
-            self.lead(&state, &mut elected).await;
+            self.lead(&mut elected).await;
             if has_saved {
                 continue;
             }
@@ -134,7 +140,9 @@ impl Keeping {
         let raft = configured(&self.proposer.raft.metrics().borrow_watched());
         let end = self.liveness.log.end();
         let wanted = state.voters().into_iter().map(|voter| voter.0);
+        let unconnected = self.proposer.links.failing_for();
         LogFacts {
+            unconnected_ns: u64::try_from(unconnected.as_nanos()).unwrap_or(u64::MAX),
             end,
             kept: self.proposer.applied.borrow().position.earlier(end),
             has_third_voter: raft.voters.contains(&THIRD_VOTER.0),
@@ -142,17 +150,16 @@ impl Keeping {
         }
     }
 
-    /// Makes a holder the leader at once. A pre-vote would be refused while the former leader's lease runs. `elected` is when this take
-    /// last called an election.
-    async fn lead(&self, state: &ClusterState, elected: &mut Option<Instant>) {
-        let Proposer { raft, heard, .. } = &self.proposer;
+    /// Makes a holder the leader at once, even if the other server still leads, because proposals may not reach that one. A pre-vote would
+    /// be refused while the former leader's lease runs. `elected` is when this take last called an election.
+    async fn lead(&self, elected: &mut Option<Instant>) {
+        let raft = &self.proposer.raft;
         let (uses_vote, is_rejoining) = self
             .liveness
             .with_keeper(|keeper| (keeper.uses_vote(), keeper.note().rejoin.is_some()));
         // The first entries of a log name one voter, which would elect itself while it catches up.
         raft.runtime_config().elect(!is_rejoining);
-        let is_alone = !state.members.keys().any(|id| heard.is_fresh_any(*id));
-        if !uses_vote || !is_alone {
+        if !uses_vote {
             *elected = None;
         } else if elected.is_none_or(|at| at.elapsed() > ELECT_AGAIN) {
             // Both fail only when Raft has stopped. A leader ignores the first, any other the second.

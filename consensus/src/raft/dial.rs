@@ -30,6 +30,9 @@ const STAGGER: Duration = Duration::from_millis(60);
 /// Least time between a failure to connect and the next attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
+/// Failures to connect that are further apart than this are unrelated. It exceeds the pauses of Raft and of repeated proposals.
+const FAILURE_GAP: Duration = Duration::from_secs(3);
+
 /// A connection whose pings are not answered is closed. Calls on it fail then, and the next call dials again. Without this, a call to a
 /// member that lost power hangs until TCP gives up.
 const PING_INTERVAL: Duration = Duration::from_millis(300);
@@ -135,6 +138,15 @@ pub(crate) struct Links {
     heard: Arc<Heard>,
     limits: TimeLimits,
     slots: Mutex<BTreeMap<(ServerId, Purpose), SharedSlot>>,
+    /// The members to which the last attempt to connect has failed.
+    failures: Mutex<BTreeMap<ServerId, Failures>>,
+}
+
+/// Consecutive failures to connect.
+#[derive(Clone, Copy)]
+struct Failures {
+    first: Instant,
+    last: Instant,
 }
 
 /// Locked while dialling, so that all callers that wait share one connection.
@@ -167,6 +179,7 @@ impl Links {
             heard,
             limits: TimeLimits::of(profile),
             slots: Mutex::default(),
+            failures: Mutex::default(),
         })
     }
 
@@ -199,6 +212,27 @@ impl Links {
             peer,
             source: Arc::new(error),
         })?
+    }
+
+    /// The longest time for which every attempt to connect to one member has failed; zero if no such attempts continue.
+    pub(crate) fn failing_for(&self) -> Duration {
+        let failures = self.failures.lock();
+        let current = failures
+            .values()
+            .filter(|run| run.last.elapsed() <= FAILURE_GAP);
+        current
+            .map(|run| run.last - run.first)
+            .max()
+            .unwrap_or_default()
+    }
+
+    fn note_failure(&self, peer: ServerId) {
+        let (mut failures, now) = (self.failures.lock(), Instant::now());
+        let earlier = failures
+            .get(&peer)
+            .filter(|run| now - run.last <= FAILURE_GAP);
+        let first = earlier.map_or(now, |run| run.first);
+        failures.insert(peer, Failures { first, last: now });
     }
 
     /// Forgets the connection after a call on it has failed; the next call dials again.
@@ -264,6 +298,7 @@ impl Links {
         let last_lan = slot.connection.take().map(|connection| connection.lan);
         match self.dial_lans(peer, last_lan).await {
             Ok(connection) => {
+                self.failures.lock().remove(&peer);
                 let channel = connection.channel.clone();
                 *slot = ConnectionSlot {
                     connection: Some(connection),
@@ -272,6 +307,7 @@ impl Links {
                 Ok(channel)
             }
             Err(error) => {
+                self.note_failure(peer);
                 slot.failed_at = Some(Instant::now());
                 Err(error)
             }

@@ -1,6 +1,7 @@
 //! Chooses the leader of the log (rule R17). A leader that cannot reach a voter that others reach hands leadership over, because otherwise
-//! one cut link would keep the voter behind it from proposing anything. A leader whose server counts as lost is replaced at once. Modules
-//! may have made its lease shorter than Raft's own time limit, and no server takes over before there is another leader.
+//! one cut link would keep the voter behind it from proposing anything. So does a leader that no voter can call. A leader whose server
+//! counts as lost is replaced at once. Modules may have made its lease shorter than Raft's own time limit, and no server takes over before
+//! there is another leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,6 +29,8 @@ const COOL_DOWN: Duration = Duration::from_secs(5);
 /// A hand-over that has not ended the term after this time is repeated, because a leader that hands over proposes nothing and cannot take
 /// that back.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
+/// A leader hands over when no voter has called it for this many periods of silence, so that a late heartbeat moves nothing.
+const UNCALLED_SILENCES: u32 = 4;
 /// The voters stand for election one after the other, so that they do not split the votes.
 const BETWEEN_CANDIDATES: Duration = Duration::from_millis(150);
 
@@ -60,7 +63,7 @@ pub fn better_leader(
 /// The facts that a leader uses to look for a better one.
 struct Outlook {
     configured: RaftMembership,
-    /// The voters that this member hears.
+    /// The voters that respond to this member.
     hears: BTreeSet<ServerId>,
     /// The members that each other voter hears.
     reports: BTreeMap<ServerId, BTreeSet<ServerId>>,
@@ -70,7 +73,7 @@ impl Outlook {
     fn of(me: ServerId, configured: RaftMembership, heard: &Heard, silence: Duration) -> Outlook {
         let voters = configured.voters.iter().copied().map(ServerId);
         let others: Vec<ServerId> = voters.filter(|id| *id != me).collect();
-        let is_heard = |id: &ServerId| heard.age_any(*id).is_some_and(|age| age <= silence);
+        let is_heard = |id: &ServerId| heard.response_age(*id).is_some_and(|age| age <= silence);
         Outlook {
             hears: others.iter().copied().filter(is_heard).collect(),
             reports: others.iter().map(|id| (*id, heard.report(*id))).collect(),
@@ -104,6 +107,16 @@ impl Outlook {
                     .is_some_and(|it| !it.is_disjoint(lagging))
                 && self.is_electable(*voter)
         })
+    }
+
+    /// The voter that should lead if no voter can call this leader, which then gets neither proposals nor reports. The voters that respond
+    /// must be a majority without it.
+    fn successor_of_uncalled(&self) -> Option<ServerId> {
+        let responds = |id: &&u64| self.hears.contains(&ServerId(**id));
+        let mut sets = self.configured.sets.iter();
+        let is_majority = sets.all(|set| set.iter().filter(responds).count() > set.len() / 2);
+        let mut voters = self.hears.iter().copied();
+        voters.find(|voter| is_majority && self.configured.complete.contains(&voter.0))
     }
 
     fn is_electable(&self, successor: ServerId) -> bool {
@@ -157,6 +170,7 @@ pub(crate) async fn hand_over(
     trust: Trust,
 ) {
     let mut last: Option<LeadershipTransfer> = None;
+    let mut uncalled_since: Option<Instant> = None;
     loop {
         sleep(LOOK_INTERVAL.max(silence / 10)).await;
         let metrics = raft.metrics().borrow_watched().clone();
@@ -164,6 +178,7 @@ pub(crate) async fn hand_over(
             return;
         }
         if !metrics.state.is_leader() {
+            uncalled_since = None;
             continue;
         }
         let outlook = Outlook::of(me, configured(&metrics), &heard, silence);
@@ -176,6 +191,12 @@ pub(crate) async fn hand_over(
             better = outlook.helper(&lagging.filter(|it| *it != me).collect());
         }
         let (term, now) = (metrics.current_term, Instant::now());
+        let calls = |voter: &ServerId| heard.call_age(*voter).is_some_and(|age| age <= silence);
+        let is_uncalled = !outlook.hears.is_empty() && !outlook.hears.iter().any(calls);
+        uncalled_since = is_uncalled.then(|| uncalled_since.unwrap_or(now));
+        if uncalled_since.is_some_and(|since| now - since > silence * UNCALLED_SILENCES) {
+            better = outlook.successor_of_uncalled();
+        }
         if let Some(successor) = next_successor(last, term, now, better, &outlook.hears) {
             info!(%successor, term, "hand leadership to a voter that reaches more voters");
             last = Some(LeadershipTransfer {

@@ -312,6 +312,9 @@ impl Proposer {
             RememberedProposal::Forgotten if asked.is_repeated => return Attempt::Forgotten,
             RememberedProposal::NotAccepted | RememberedProposal::Forgotten => {}
         }
+        if !self.may_append(asked).await {
+            return Attempt::NotLeader;
+        }
         let written = self
             .write_here(Record(asked.proposal.clone(), asked.signature.clone()))
             .await;
@@ -331,6 +334,16 @@ impl Proposer {
                 | RememberedProposal::NotAccepted
                 | RememberedProposal::Forgotten,
             ) => written,
+        }
+    }
+
+    /// Waits until the proposal may enter the log of a pair (R20). False if this member does not lead, or the deadline comes first.
+    async fn may_append(&self, asked: ProposalAttempt<'_>) -> bool {
+        tokio::select! {
+            biased;
+            () = self.liveness.await_right_to_append(&asked.proposal.command) => true,
+            () = self.while_leader(|leader| leader == Some(self.me)) => false,
+            () = sleep_until(asked.until) => false,
         }
     }
 

@@ -94,6 +94,23 @@ impl Wires {
         }
     }
 
+    /// Makes new connections of `caller` to `callee` hang, and keeps the open ones.
+    pub(crate) fn refuse_new(&self, caller: u64, callee: u64) {
+        self.cut
+            .lock()
+            .extend((0..LANS).map(|lan| (caller, callee, lan)));
+    }
+
+    /// Lets no call of `caller` reach `callee`, whose own calls still get their responses.
+    pub(crate) fn close_port(&self, caller: u64, callee: u64) {
+        self.refuse_new(caller, callee);
+        for (from, to, _, trouble) in &*self.open.lock() {
+            if (*from, *to) == (caller, callee) {
+                trouble.is_cut.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+
     pub(crate) fn heal(&self) {
         self.cut.lock().clear();
     }
@@ -624,7 +641,7 @@ impl Cluster {
             servers: [ServerId(1), ServerId(2)],
             package: PackageHash([3; 32]),
             ack: AckMode::Disk,
-            directories: vec!["/srv/data".into()],
+            directories: vec![format!("/srv/{name}")],
             addresses: Vec::new(),
             heart_timeout_ms: None,
         });

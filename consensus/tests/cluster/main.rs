@@ -5,6 +5,7 @@
 
 mod forwarded;
 mod harness;
+mod one_way;
 mod pair;
 mod restricted;
 mod stores;

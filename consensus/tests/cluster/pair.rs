@@ -38,17 +38,20 @@ impl Arbiter for Records {
     }
 }
 
-/// A pair in which server 1 is the primary of the module.
-async fn pair(kind: Option<TiebreakerKind>) -> (Cluster, ModuleName) {
-    let cluster = Cluster::start(2, false).await;
-    let module = cluster.install("db", 1).await;
+pub(crate) fn set_tiebreaker(kind: Option<TiebreakerKind>) -> Command {
     let tiebreaker = kind.map(|kind| Tiebreaker {
         kind,
         name: kind.to_string(),
         settings: String::new(),
     });
-    let set = Command::SetTiebreaker(SetTiebreaker { tiebreaker });
-    cluster.propose(1, set).await;
+    Command::SetTiebreaker(SetTiebreaker { tiebreaker })
+}
+
+/// A pair in which server 1 is the primary of the module.
+async fn pair(kind: Option<TiebreakerKind>) -> (Cluster, ModuleName) {
+    let cluster = Cluster::start(2, false).await;
+    let module = cluster.install("db", 1).await;
+    cluster.propose(1, set_tiebreaker(kind)).await;
     cluster.node(2).on().read_index(PATIENCE).await.unwrap();
     if kind.is_some() {
         both_are_ready(&cluster).await;
@@ -56,7 +59,7 @@ async fn pair(kind: Option<TiebreakerKind>) -> (Cluster, ModuleName) {
     (cluster, module)
 }
 
-async fn both_are_ready(cluster: &Cluster) {
+pub(crate) async fn both_are_ready(cluster: &Cluster) {
     eventually("either server can take the vote", || {
         cluster.nodes().all(|node| {
             let state = node.state();
@@ -68,7 +71,7 @@ async fn both_are_ready(cluster: &Cluster) {
 }
 
 /// Returns when `server` is the primary by its own record, with a lease and without the other copy.
-async fn leads_alone(cluster: &Cluster, module: &ModuleName, server: u64) -> Duration {
+pub(crate) async fn leads_alone(cluster: &Cluster, module: &ModuleName, server: u64) -> Duration {
     let node = cluster.node(server);
     eventually("it leads alone", || {
         let record = &node.state().modules[module];

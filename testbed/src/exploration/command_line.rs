@@ -8,8 +8,8 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::{
-    Bounds, ExplorationCase, ExplorationOutcome, FAULT, PAIR_CASES, PairBounds, against_model,
-    case_for, cases, explore, explore_pair, pair_case_for,
+    Bounds, ExplorationCase, ExplorationOutcome, FAULT, PairBounds, against_model, case_for, cases,
+    explore, explore_pair, pair_case_for, pair_cases,
 };
 use crate::planted::Bug;
 use crate::simulation::Pair;
@@ -147,8 +147,8 @@ enum Case {
 
 fn chosen(options: &ExploreOptions) -> anyhow::Result<Vec<(String, Case)>> {
     if let Some(pair) = options.pair {
-        let named = |(name, bounds): (&str, _)| (name.to_owned(), Case::Pair(pair, bounds));
-        return Ok(PAIR_CASES.map(named).into());
+        let named = |&(name, bounds): &(&str, _)| (name.to_owned(), Case::Pair(pair, bounds));
+        return Ok(pair_cases(pair).iter().map(named).collect());
     }
     let Some(bug) = options.plant else {
         let named = |(name, case): (&str, _)| (name.to_owned(), Case::WithWitness(case));

@@ -248,6 +248,8 @@ impl Moment {
         next_move(
             record,
             Facts {
+                // Any proposal may happen or not, so the exploration lets a lease hold back none.
+                has_lease: true,
                 me: standing.me,
                 is_fresh: standing.is_fresh,
                 stream,

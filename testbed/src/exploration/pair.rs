@@ -6,11 +6,15 @@
 //!
 //! Checked in every state: committed entries never fork or vanish, and two servers never serve or use the vote. With a router that may happen while both
 //! servers have a claim, because they then find out before their logs meet.
+//!
+//! With `Pair::OneWay` a fault forbids some steps for good, and the primary may drop its peer. A served module must then be within reach
+//! of every state.
 
+mod one_way;
 mod parts;
 mod steps;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fmt;
 
 use consensus::state::TiebreakerKind::{self, Router, Store, Switch};
@@ -18,6 +22,7 @@ use consensus::state::TiebreakerKind::{self, Router, Store, Switch};
 use super::ExplorationOutcome;
 use crate::planted::Bug;
 use crate::simulation::{Pair, mirrored_pair, set_tiebreaker};
+use one_way::{Fault, first_dead_end};
 use parts::{Input, Parts, number_in};
 use steps::{Moment, Server, Step, Steps, id};
 
@@ -77,8 +82,22 @@ const LEASES: PairBounds = PairBounds {
     ..TAKES
 };
 
-/// The bounds of the cases of each pair.
-pub const PAIR_CASES: [(&str, PairBounds); 4] = [
+/// Enough for every step that a one-way fault allows, so that no bound causes a dead end.
+const ONE_WAY: PairBounds = PairBounds {
+    entries: 6,
+    declarations: 2,
+    ..TAKES
+};
+
+/// The names and bounds of the cases of `pair`.
+pub fn pair_cases(pair: Pair) -> &'static [(&'static str, PairBounds)] {
+    match pair {
+        Pair::OneWay => &[("a lasting fault in one direction", ONE_WAY)],
+        _ => &PAIR_CASES,
+    }
+}
+
+const PAIR_CASES: [(&str, PairBounds); 4] = [
     ("two takes", TAKES),
     ("three takes and a crash", CRASH),
     ("a crash and a failed request", FAULTS),
@@ -99,6 +118,7 @@ pub fn pair_case_for(bug: Bug) -> Option<(Pair, PairBounds)> {
         Bug::OldRecordTrusted => CRASH,
         Bug::FailedAgentCounts => FAULTS,
         Bug::DownWithoutVote | Bug::RouterShields => LEASES,
+        Bug::HolderFollows | Bug::DropUnconfirmed | Bug::OldConnectionTrusted => ONE_WAY,
         _ => return None,
     };
     Some((bug.pair()?, bounds))
@@ -116,7 +136,7 @@ pub fn explore_pair(
 ) -> anyhow::Result<ExplorationOutcome> {
     let kinds = [Store, Switch, Router];
     let beginnings = match pair {
-        Pair::Store => vec![(Store, None)],
+        Pair::Store | Pair::OneWay => vec![(Store, None)],
         Pair::Switch => vec![(Switch, None)],
         Pair::Router => vec![(Router, None)],
         Pair::Changing => kinds.map(|from| kinds.map(|to| (from, Some(to)))).concat(),
@@ -131,8 +151,23 @@ pub fn explore_pair(
         let moments = begin(&mut parts, from, to, bounds)?;
         reached.extend(moments.map(|moment| (moment, None)));
     }
-    let mut seen: HashSet<Moment> = reached.iter().map(|(moment, _)| *moment).collect();
-    let (mut next, mut found) = (0, Vec::new());
+    if pair == Pair::OneWay {
+        let with_faults = |(moment, _): (Moment, _)| {
+            Fault::all().map(move |fault| {
+                (
+                    Moment {
+                        fault: Some(fault),
+                        ..moment
+                    },
+                    None,
+                )
+            })
+        };
+        reached = reached.into_iter().flat_map(with_faults).collect();
+    }
+    let mut seen: HashMap<Moment, usize> =
+        reached.iter().map(|(moment, _)| *moment).zip(0..).collect();
+    let (mut next, mut found, mut edges) = (0, Vec::new(), Vec::new());
     while next < reached.len() && reached.len() < states_max {
         let now = reached[next].0;
         // What follows the decision whose log stays is left to the simulation.
@@ -149,7 +184,12 @@ pub fn explore_pair(
                 .all();
             }
         }
-        for (step, moment) in found.drain(..).filter(|(_, moment)| seen.insert(*moment)) {
+        for (step, moment) in found.drain(..) {
+            let number = *seen.entry(moment).or_insert(reached.len());
+            edges.extend(moment.fault.map(|_| (next, number)));
+            if number < reached.len() {
+                continue;
+            }
             reached.push((moment, Some((next, step))));
             if let Some(what) = violation(&parts, &moment, pair) {
                 return Ok(ExplorationOutcome::Violated {
@@ -160,6 +200,17 @@ pub fn explore_pair(
             }
         }
         next += 1;
+    }
+    let moments = reached.iter().map(|(moment, _)| moment);
+    if pair == Pair::OneWay
+        && next == reached.len()
+        && let Some(last) = first_dead_end(&parts, moments, &edges)
+    {
+        return Ok(ExplorationOutcome::Violated {
+            what: "the module stays down while the fault lasts".to_owned(),
+            trace: way_to_last(&parts, &reached[..=last]),
+            states: reached.len(),
+        });
     }
     Ok(ExplorationOutcome::Holds {
         states: reached.len(),
@@ -194,6 +245,7 @@ fn begin(
             has_switched: false,
         }),
         store: 0,
+        fault: None,
         forgotten: None,
         change,
         left,
@@ -232,6 +284,12 @@ fn way_to_last(parts: &Parts, reached: &[(Moment, Option<(usize, Step)>)]) -> Ve
         let name = ["a", "b"][*server];
         way.push(format!("{name} {what}{}", command.unwrap_or_default()));
         last = reached.get(*before);
+    }
+    if let Some((first, _)) = last
+        && let Some(fault) = first.fault
+    {
+        let leader = if first.servers[0].leads { "a" } else { "b" };
+        way.push(format!("{leader} leads, and {}", fault.describe()));
     }
     way.reverse();
     way

@@ -1,7 +1,7 @@
 use clap::ValueEnum as _;
 
 use super::{
-    ExplorationOutcome, PAIR_CASES, case_for, cases, explore, explore_pair, pair_case_for,
+    ExplorationOutcome, case_for, cases, explore, explore_pair, pair_case_for, pair_cases,
 };
 use crate::planted::Bug;
 use crate::simulation::Pair;
@@ -78,11 +78,27 @@ fn every_planted_bug_within_reach_is_found() {
 #[test]
 fn the_third_vote_holds() {
     for pair in [Pair::Store, Pair::Switch, Pair::Router, Pair::Changing] {
-        for (name, bounds) in PAIR_CASES {
+        for &(name, bounds) in pair_cases(pair) {
             let outcome = explore_pair(pair, bounds, None, STATES_MAX / 3).unwrap();
             let holds = matches!(outcome, ExplorationOutcome::Holds { .. });
             assert!(holds, "{pair:?}, {name}: {outcome:#?}");
         }
+    }
+}
+
+/// Dead ends are looked for only in a complete exploration.
+#[test]
+fn no_one_way_fault_leaves_the_module_down() {
+    for &(name, bounds) in pair_cases(Pair::OneWay) {
+        let outcome = explore_pair(Pair::OneWay, bounds, None, STATES_MAX).unwrap();
+        let holds = matches!(
+            outcome,
+            ExplorationOutcome::Holds {
+                is_complete: true,
+                ..
+            }
+        );
+        assert!(holds, "{name}: {outcome:#?}");
     }
 }
 

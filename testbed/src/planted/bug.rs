@@ -98,6 +98,16 @@ pub enum Bug {
     TakeoverIgnored,
     /// A daemon that is asked to stop does not tell its peer.
     ShutdownUnannounced,
+    /// The holder of the third vote calls no election while heartbeats of its peer arrive.
+    HolderFollows,
+    /// The leader of a pair appends a drop although the link works in only one direction.
+    DropUnconfirmed,
+    /// The holder of the third vote grants leases to a peer that does not respond.
+    OneWayCountsAsAlive,
+    /// The only copy in sync opens an addition although it has no lease.
+    AdditionWithoutLease,
+    /// A server relies on its heartbeats although it cannot open any other connection.
+    OldConnectionTrusted,
 }
 
 impl Bug {
@@ -115,7 +125,9 @@ impl Bug {
             Self::VoteWithoutQuorum | Self::CommitWithoutQuorum => "Raft",
             Self::AcknowledgeFirst => "R3",
             Self::StalePromoted => "R5",
-            Self::AdditionForgotten | Self::AdditionForgottenOverRestart => "R6",
+            Self::AdditionForgotten
+            | Self::AdditionForgottenOverRestart
+            | Self::AdditionWithoutLease => "R6",
             Self::LeaseWhileDeclared
             | Self::LeaseOnStaleRecord
             | Self::LeaseFromReceipt
@@ -123,6 +135,7 @@ impl Bug {
             | Self::LeaseLongerThanWaited
             | Self::RoundsIgnored
             | Self::DeclarationCountedTwice
+            | Self::OneWayCountsAsAlive
             | Self::RunUnannounced => "R7",
             Self::FencedByRole => "R8",
             Self::NumberReused => "R12",
@@ -141,6 +154,9 @@ impl Bug {
             | Self::ArmedWhileSeeking
             | Self::FailedAgentCounts
             | Self::RouterShields
+            | Self::HolderFollows
+            | Self::DropUnconfirmed
+            | Self::OldConnectionTrusted
             | Self::ChangeUnnoticed => "R20",
             Self::ClaimDroppedEarly | Self::ClaimsUncompared | Self::OwnWritesForgotten => "R21",
             Self::TieRulesOnly | Self::TakeoverIgnored => "R22",
@@ -170,6 +186,11 @@ impl Bug {
                 Some(Pair::Operator)
             }
             Self::ChangeUnnoticed => Some(Pair::Changing),
+            Self::HolderFollows
+            | Self::DropUnconfirmed
+            | Self::OneWayCountsAsAlive
+            | Self::AdditionWithoutLease
+            | Self::OldConnectionTrusted => Some(Pair::OneWay),
             _ => None,
         }
     }
@@ -218,6 +239,11 @@ impl Bug {
             Self::TieRulesOnly => "picks the winner of a split by the tie rules alone",
             Self::TakeoverIgnored => "serves after reading a newer takeover",
             Self::ShutdownUnannounced => "shuts down without regard to its peer",
+            Self::HolderFollows => "holds the vote, but follows a leader that it cannot call",
+            Self::DropUnconfirmed => "appends a drop over a one-way link",
+            Self::OneWayCountsAsAlive => "grants leases to a peer that gets no log",
+            Self::AdditionWithoutLease => "opens an addition without a lease",
+            Self::OldConnectionTrusted => "relies on heartbeats although it cannot connect",
         }
     }
 

@@ -76,7 +76,10 @@ impl Keeper {
         }
     }
 
-    pub(crate) fn on_tick(&mut self, log: LogFacts, now: BootTime) -> Vec<KeeperAction> {
+    pub(crate) fn on_tick(&mut self, mut log: LogFacts, now: BootTime) -> Vec<KeeperAction> {
+        if self.has(Bug::OldConnectionTrusted) {
+            log.unconnected_ns = 0;
+        }
         let actions = self.real.on_tick(log, now);
         for action in &actions {
             if let KeeperAction::Propose(command, _) = action {
@@ -142,6 +145,10 @@ impl Keeper {
             stance.claim = None;
         }
         stance
+    }
+
+    pub(crate) fn may_append(&self, command: &Command, arrived: BootTime) -> bool {
+        self.real.may_append(command, arrived) || self.has(Bug::DropUnconfirmed)
     }
 
     pub(crate) fn uses_vote(&self) -> bool {

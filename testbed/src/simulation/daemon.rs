@@ -15,6 +15,7 @@ use super::outside::Outside;
 use super::place::id;
 use super::proposals::Proposals;
 use super::raft::{Raft, RaftRole, Sync, Todo};
+use super::relay::Held;
 
 /// Between two times that a leader gives its lead to another one.
 const HAND_OVER_COOL_DOWN: u64 = 5 * SECOND;
@@ -36,6 +37,8 @@ pub(super) struct Daemon {
     pub(super) keeping: Option<Keeping>,
     pub(super) lease_until: BootTime,
     pub(super) heard: [[Option<BootTime>; LANS_MAX]; PLACES_MAX],
+    /// When each member last responded to a heartbeat.
+    pub(super) responded: [Option<BootTime>; PLACES_MAX],
     pub(super) reports: [u8; PLACES_MAX],
     pub(super) beat_due: BootTime,
     /// The lengths of the cluster's profile.
@@ -44,6 +47,8 @@ pub(super) struct Daemon {
     pub(super) proposals: Proposals,
     /// Entries of others' proposals in this leader's log: index, term, who asked, under which number.
     pub(super) asked: Vec<(usize, u64, Place, u64)>,
+    /// Proposals that this leader of a pair may not append yet.
+    pub(super) held: Vec<Held>,
     pub(super) next_session: u64,
     pub(super) agents: Vec<Agent>,
     /// When it was asked to stop.
@@ -78,6 +83,10 @@ impl Daemon {
         newest.is_some_and(|heard| now.ns_since(*heard) < LAN_SILENT)
     }
 
+    pub(super) fn reaches(&self, place: Place, now: BootTime) -> bool {
+        self.responded[place].is_some_and(|at| now.ns_since(at) < LAN_SILENT)
+    }
+
     /// The LAN on which `place` was heard last.
     pub(super) fn best_lan(&self, place: Place) -> usize {
         match self.heard[place] {
@@ -97,7 +106,7 @@ impl Daemon {
         let voters = self.state.voters();
         let hears = self
             .places()
-            .filter(|place| self.hears(*place, now))
+            .filter(|place| self.reaches(*place, now))
             .map(id)
             .collect();
         let heard_by = |place: Place| {

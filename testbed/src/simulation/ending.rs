@@ -14,6 +14,7 @@ impl Member {
     /// Ends the daemon. With `power_is_cut` the unsynced data, the addresses and the clock are lost too.
     pub(super) fn crash(&mut self, power_is_cut: bool, out: &mut Outside) {
         self.daemon = None;
+        out.network.firewalls.close_all();
         out.is_running[self.place] = false;
         self.run += 1;
         self.is_frozen = false;

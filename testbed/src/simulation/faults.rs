@@ -4,6 +4,7 @@ use consensus::state::TiebreakerKind;
 
 use super::arbiter::Condition;
 use super::clock::{MS, SECOND};
+use super::firewall::Filter;
 use super::message::{Channel, Place};
 use super::network::Link;
 use super::place::holds_copies;
@@ -42,6 +43,8 @@ pub(super) enum Kind {
     Tiebreaker,
     Change,
     Seize,
+    ClosePort,
+    RefuseNewConnections,
 }
 
 pub(super) const KINDS: [Kind; 25] = [
@@ -82,6 +85,11 @@ pub(super) enum Deed {
     Mend {
         links: Vec<Link>,
         channels: Vec<Channel>,
+    },
+    /// The firewall of a server of a pair has this rule from now on, or none.
+    Firewall {
+        place: Place,
+        filter: Option<Filter>,
     },
     Latency {
         microseconds: (u64, u64),
@@ -412,6 +420,8 @@ impl Draft {
             Kind::Tiebreaker => self.trouble_tiebreaker(random, plan),
             Kind::Change => self.change(random, plan),
             Kind::Seize => self.seize(server, random, plan),
+            Kind::ClosePort => self.filter(server, Filter::Port, plan),
+            Kind::RefuseNewConnections => self.filter(server, Filter::NewConnections, plan),
             Kind::Rest => self.between(
                 Deed::Rest {
                     module,
@@ -429,6 +439,11 @@ impl Draft {
     pub(super) fn between(self, begin: Deed, end: Deed, plan: &mut Plan) {
         plan.deeds.push((self.at, begin));
         plan.deeds.push((self.until, end));
+    }
+
+    fn filter(self, place: Place, filter: Filter, plan: &mut Plan) {
+        let deed = |filter| Deed::Firewall { place, filter };
+        self.between(deed(Some(filter)), deed(None), plan);
     }
 
     fn links(self, is_hit: impl Fn(Place, Place) -> bool) -> Vec<Link> {

@@ -13,7 +13,7 @@ use super::clock::{MS, SECOND};
 use super::daemon::Daemon;
 use super::genesis::Genesis;
 use super::member::Member;
-use super::message::{Message, Place};
+use super::message::{Connection, Message, Place};
 use super::outside::{Event, Happening, NAMES, Outside};
 use super::place::id;
 use super::proposals::{Purpose, proposal};
@@ -77,12 +77,13 @@ impl Daemon {
         Some(keeping)
     }
 
-    fn log_facts(&self, durable: &Durable) -> LogFacts {
+    fn log_facts(&self, durable: &Durable, unconnected_ns: u64) -> LogFacts {
         let position = |index: usize| LogPosition {
             term: durable.log[..index].last().map_or(0, |entry| entry.term),
             index: index as u64,
         };
         LogFacts {
+            unconnected_ns,
             end: position(durable.log.len()),
             kept: position(durable.log.len().min(self.applied)),
             has_third_voter: self.raft.voters.contains(THIRD),
@@ -99,7 +100,8 @@ impl Member {
         let Some(daemon) = self.daemon.as_mut().filter(|_| genesis.pair.is_some()) else {
             return;
         };
-        let facts = daemon.log_facts(&self.durable);
+        let unconnected_ns = out.network.firewalls.failing_for(self.place, out.now);
+        let facts = daemon.log_facts(&self.durable, unconnected_ns);
         let Some(keeping) = daemon.keeping().filter(|keeping| !keeping.is_saving) else {
             return;
         };
@@ -134,6 +136,7 @@ impl Member {
                 keeping.is_saving = true;
                 daemon.raft.persist_note(note, todo);
             }
+            KeeperAction::Reconnect => out.network.firewalls.close(place, Connection::Beats),
             KeeperAction::Seize(seizure) => {
                 daemon
                     .raft
@@ -170,13 +173,13 @@ impl Member {
         let Some(daemon) = &mut self.daemon else {
             return;
         };
-        let is_alone = !daemon.hears(1 - self.place, now);
+        let follows = out.bug == Some(Bug::HolderFollows) && daemon.hears(1 - self.place, now);
         let (Some(keeping), raft) = (&mut daemon.keeping, &mut daemon.raft) else {
             return;
         };
         raft.may_campaign = keeping.keeper.note().rejoin.is_none();
         let is_recent = |at: BootTime| now.ns_since(at) <= ELECT_AGAIN;
-        if !keeping.keeper.uses_vote() || !is_alone {
+        if !keeping.keeper.uses_vote() || follows {
             keeping.elected = None;
         } else if !keeping.elected.is_some_and(is_recent) {
             keeping.elected = Some(now);

@@ -140,12 +140,14 @@ impl Member {
             keeping,
             lease_until: BootTime(0),
             heard: [[None; LANS_MAX]; PLACES_MAX],
+            responded: [None; PLACES_MAX],
             reports: [0; PLACES_MAX],
             beat_due: now,
             profile,
             handed_over_at: None,
             proposals: Proposals::new(u64::from(self.run) << 32),
             asked: Vec::new(),
+            held: Vec::new(),
             next_session: self.incarnation.0 << 32,
             agents,
             leaving_since: None,
@@ -366,7 +368,7 @@ impl Member {
         daemon.beat_due = now.plus_ns(timing.heartbeat_ns);
         let mut hears = 0;
         for place in daemon.places() {
-            if daemon.hears(place, now) {
+            if daemon.reaches(place, now) {
                 hears |= 1 << place;
             }
         }
@@ -436,6 +438,9 @@ impl Member {
         };
         daemon.heard[from][beat.lan] = Some(now);
         daemon.reports[from] = beat.hears;
+        if out.bug == Some(Bug::OneWayCountsAsAlive) {
+            daemon.watcher.on_response(id(from), now);
+        }
         let applied = match out.bug {
             Some(Bug::LeaseOnStaleRecord) => u64::MAX,
             _ => beat.applied,
@@ -486,6 +491,8 @@ impl Member {
     ) {
         if let Some(daemon) = &mut self.daemon {
             daemon.heard[from][lan] = Some(now);
+            daemon.responded[from] = Some(now);
+            daemon.watcher.on_response(id(from), now);
             let sent = match out.bug {
                 Some(Bug::LeaseFromReceipt) => now,
                 _ => sent,
@@ -602,6 +609,7 @@ impl Member {
             self.keep(genesis, out);
         }
         self.send_proposals(out);
+        self.append_held(out);
         self.agree_as_third(out);
     }
 

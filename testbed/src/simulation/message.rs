@@ -21,6 +21,18 @@ pub(super) enum Channel {
     Mirror,
 }
 
+/// The connection that a message needs, as a firewall sees it. A member keeps the first three open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Connection {
+    Beats,
+    Raft,
+    Proposals,
+    /// That of an attached stream.
+    Stream,
+    /// One that is opened for this call.
+    New,
+}
+
 #[derive(Debug, Clone)]
 pub(super) enum Message {
     Beat(Beat),
@@ -120,6 +132,20 @@ impl Message {
         }
     }
 
+    pub(super) fn connection(&self) -> Connection {
+        match self {
+            Self::Beat(_) | Self::BeatAnswer { .. } => Connection::Beats,
+            Self::Raft(_) => Connection::Raft,
+            Self::Propose { .. } | Self::Answered { .. } => Connection::Proposals,
+            Self::Recall { .. } | Self::Recalled { .. } => Connection::New,
+            Self::Mirror { mirror, .. } => match mirror {
+                Mirror::Hello { .. } | Mirror::HelloAnswer { .. } => Connection::New,
+                Mirror::Frame { .. } | Mirror::Ack { .. } => Connection::Stream,
+            },
+            Self::InPair { message, .. } => message.connection(),
+        }
+    }
+
     pub(super) fn is_answer(&self) -> bool {
         use raft::RaftMessage::{AppendAnswer, PreVoteAnswer, VoteAnswer};
         matches!(
@@ -127,6 +153,14 @@ impl Message {
             Self::BeatAnswer { .. }
                 | Self::Recalled { .. }
                 | Self::Answered { .. }
+                | Self::InPair {
+                    to_run: Some(_),
+                    ..
+                }
+                | Self::Mirror {
+                    mirror: Mirror::HelloAnswer { .. } | Mirror::Ack { .. },
+                    ..
+                }
                 | Self::Raft(PreVoteAnswer { .. } | VoteAnswer { .. } | AppendAnswer { .. })
         )
     }

@@ -1,6 +1,7 @@
 //! The links between members: one-way, per LAN and per kind of connection, each with its own troubles.
 
 use super::clock::MS;
+use super::firewall::Firewalls;
 use super::message::{Channel, Place};
 use super::random::Random;
 
@@ -26,6 +27,7 @@ pub(super) struct Network {
     pub(super) lans: usize,
     /// How many faults cut each of them now.
     cuts: [[[[u8; 3]; PLACES_MAX]; PLACES_MAX]; LANS_MAX],
+    pub(super) firewalls: Firewalls,
     /// Microseconds.
     pub(super) latency_us: (u64, u64),
     pub(super) loss_percent: u64,
@@ -39,6 +41,7 @@ impl Network {
             places,
             lans,
             cuts: [[[[0; 3]; PLACES_MAX]; PLACES_MAX]; LANS_MAX],
+            firewalls: Firewalls::default(),
             latency_us: (80, 400),
             loss_percent: 0,
             duplicate_percent: 0,
@@ -55,11 +58,12 @@ impl Network {
         *cuts = cuts.saturating_sub(1);
     }
 
-    /// True when a call between two members gets its answer on some LAN.
+    /// True when a new call of `one` to `other`, both servers, gets its answer on some LAN.
     pub(super) fn connects(&self, one: Place, other: Place) -> bool {
         let control = Channel::Control as usize;
         let mut lans = self.cuts[..self.lans].iter();
-        lans.any(|cuts| cuts[one][other][control] == 0 && cuts[other][one][control] == 0)
+        self.firewalls.filters[other].is_none()
+            && lans.any(|cuts| cuts[one][other][control] == 0 && cuts[other][one][control] == 0)
     }
 
     pub(super) fn mend_all(&mut self) {

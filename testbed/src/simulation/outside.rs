@@ -147,6 +147,9 @@ impl Outside {
     }
 
     pub(super) fn send(&mut self, from: Place, to: Place, lan: usize, message: Message) {
+        if !self.network.firewalls.passes(from, to, &message, self.now) {
+            return;
+        }
         let channel = message.channel();
         let link = Link { from, to, lan };
         let delays = self.network.delays(link, channel, &mut self.random);

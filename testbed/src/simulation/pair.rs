@@ -34,6 +34,8 @@ pub enum Pair {
     ByHand,
     /// By any tie-breaker or none, in long sequences of shutdowns, splits, takeovers and boots
     Operator,
+    /// By a store, with a module on each server and a lasting fault in one direction
+    OneWay,
 }
 
 impl Pair {
@@ -46,7 +48,7 @@ impl Pair {
 
     pub(super) fn first_tiebreaker(self, random: &mut Random) -> Option<TiebreakerKind> {
         match self {
-            Self::Store => Some(TiebreakerKind::Store),
+            Self::Store | Self::OneWay => Some(TiebreakerKind::Store),
             Self::Switch => Some(TiebreakerKind::Switch),
             Self::Router => Some(TiebreakerKind::Router),
             Self::Changing | Self::ByHand | Self::Operator => random.pick(&KINDS),
@@ -55,7 +57,7 @@ impl Pair {
 
     /// True when both servers may go on alone.
     pub(crate) fn may_split(self) -> bool {
-        !matches!(self, Self::Store | Self::Switch)
+        !matches!(self, Self::Store | Self::Switch | Self::OneWay)
     }
 
     /// Adds the faults of a pair to a plan that lasts until `end`.
@@ -77,7 +79,7 @@ impl Pair {
         }
         kinds.extend((0..random.between(0, 2)).map(|_| Kind::Tiebreaker));
         let asked = match self {
-            Self::Store | Self::Switch | Self::Router | Self::Operator => None,
+            Self::Store | Self::Switch | Self::Router | Self::Operator | Self::OneWay => None,
             Self::Changing => Some((Kind::Change, random.between(1, 6))),
             Self::ByHand => Some((Kind::Seize, random.between(1, 3))),
         };
@@ -91,6 +93,19 @@ impl Pair {
         }
         plan.deeds.sort_by_key(|(at, _)| *at);
     }
+}
+
+/// Draws the rules of firewalls, in half of the runs. They have a random source of their own, so that the other faults of a seed stay
+/// the same.
+pub(super) fn draw_firewalls(seed: u64, end: u64, lans: usize, plan: &mut Plan) {
+    let mut random = Random::new(seed.rotate_left(23) ^ 0xf17e);
+    for _ in 0..random.pick(&[0, 0, 1, 2]) {
+        let kind = random.pick(&[Kind::ClosePort, Kind::RefuseNewConnections]);
+        let at = random.between(SECOND, end - SECOND);
+        add(kind, at, lans, &mut random, plan);
+        plan.kinds.push(kind);
+    }
+    plan.deeds.sort_by_key(|(at, _)| *at);
 }
 
 /// The command that sets a tie-breaker. Each `number` is another store, switch or router.

@@ -285,6 +285,8 @@ impl Tenure {
         let facts = Facts {
             me: desk.me,
             is_fresh: desk.is_fresh,
+            has_lease: desk.lease_until > desk.now
+                || desk.out.bug == Some(Bug::AdditionWithoutLease),
             stream: self.stream.state(),
             addition_open: desk.standing().addition_open,
             peer_is_down: desk.peer_is_down(),

@@ -1,6 +1,7 @@
 //! Everything at once: the queue of future events, the members, the faults, and the oracle.
 
 mod checks;
+mod one_way;
 mod ups;
 
 use consensus::state::command::{ReconfigureModule, SetWanted};
@@ -24,7 +25,7 @@ use super::operator::draw_sequence;
 use super::oracle::{Broken, Oracle};
 use super::outcome::Outcome;
 use super::outside::{Event, NAMES, Outside};
-use super::pair::{Pair, set_tiebreaker};
+use super::pair::{Pair, draw_firewalls, set_tiebreaker};
 use super::place::{holds_copies, id};
 use super::random::Random;
 use super::rules::Rules;
@@ -56,13 +57,15 @@ pub(super) struct World {
     /// Only the link between the servers stays cut.
     pair_stays_cut: bool,
     ups: ups::Ups,
+    one_way: one_way::OneWay,
     events: u64,
 }
 
 impl World {
     pub(super) fn new(seed: u64, options: Options) -> anyhow::Result<Self> {
         let mut random = Random::new(seed);
-        let modules = random.between(1, 2) as usize;
+        let is_one_way = options.pair == Some(Pair::OneWay);
+        let modules = random.between(if is_one_way { 2 } else { 1 }, 2) as usize;
         let acks: Vec<AckMode> = (0..modules)
             .map(|_| random.pick(&[AckMode::Disk, AckMode::Disk, AckMode::Receipt]))
             .collect();
@@ -81,10 +84,15 @@ impl World {
         let mut plan = draw(&mut random, safety, places, modules, lans);
         draw_hearts(seed, safety, modules, &mut plan);
         draw_stops(seed, safety, places, &mut plan);
-        draw_wait_rules(seed, safety, &mut plan);
+        if !is_one_way {
+            draw_wait_rules(seed, safety, &mut plan);
+        }
         match pair {
             Some(Pair::Operator) => (plan, safety) = draw_sequence(&mut random, lans),
-            Some(pair) => pair.draw(&mut random, safety, lans, &mut plan),
+            Some(pair) => {
+                pair.draw(&mut random, safety, lans, &mut plan);
+                draw_firewalls(seed, safety, lans, &mut plan);
+            }
             None => draw_clone(seed, safety, places, &mut plan),
         }
         let members = (0..places)
@@ -140,6 +148,7 @@ impl World {
             absent,
             pair_stays_cut,
             ups: ups::Ups::Unused,
+            one_way: one_way::OneWay::Unused,
             events: 0,
         })
     }
@@ -254,6 +263,7 @@ impl World {
                     out.network.mend(link, channel);
                 }
             }
+            Deed::Firewall { place, filter } => out.network.firewalls.filters[place] = filter,
             Deed::Latency { microseconds } => out.network.latency_us = microseconds,
             Deed::Loss { percent } => out.network.loss_percent = percent,
             Deed::Duplicate { percent } => out.network.duplicate_percent = percent,
@@ -489,6 +499,7 @@ impl World {
             .take_if(|twin| !twin.step(&mut self.members, &mut self.out));
         self.out.must_check = true;
         self.out.schedule(self.out.now + CHECK_EVERY, Event::Check);
+        self.continue_one_way_fault();
         let Some(from) = self.healing_from else {
             return false;
         };
@@ -513,6 +524,7 @@ impl World {
                 now - since >= WELL_FOR
                     && is_served
                     && !self.begin_ups_shutdown()
+                    && !self.begin_one_way_fault()
                     && !self.kill_one_of_pair()
             }
             (Some(what), _) if is_mute => {

@@ -156,6 +156,7 @@ mod tests {
         let facts = Facts {
             me: ME,
             is_fresh: true,
+            has_lease: true,
             stream: stream.state(),
             addition_open: None,
             peer_is_down: false,

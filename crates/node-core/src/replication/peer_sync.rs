@@ -25,6 +25,8 @@ pub struct Facts {
     pub me: ServerId,
     /// This daemon's start has been applied.
     pub is_fresh: bool,
+    /// This server has a valid lease.
+    pub has_lease: bool,
     /// The stream to the peer.
     pub stream: StreamState,
     /// The epoch at which an addition was, or may have been, proposed.
@@ -75,11 +77,13 @@ pub fn next_move(record: &MirrorRecord, facts: Facts) -> Move {
             Move::DropPeer
         }
         // Wait until this daemon's start is applied. Before that it has no lease, and an open addition would make it depend on one.
+        // The same holds without a lease: the stream may work although the link to the voters does not.
         // In an older epoch the peer may acknowledge on receipt writes that the new epoch does not tie to its run (R16).
         StreamState::CaughtUp
             if !is_named
                 && is_wanted
                 && facts.is_fresh
+                && (facts.has_lease || may_have_been_added)
                 && facts.is_obeyed
                 && !facts.peer_is_down =>
         {
@@ -113,6 +117,7 @@ mod tests {
         Facts {
             me: ME,
             is_fresh: true,
+            has_lease: true,
             stream,
             addition_open: addition_open.map(Epoch),
             peer_is_down: false,
@@ -198,6 +203,18 @@ mod tests {
             ..with_stream(StreamState::CaughtUp, None)
         };
         assert_eq!(next_move(&record(7, Some(ME), &[ME]), facts), Move::Wait);
+    }
+
+    /// Goal: the only copy in sync keeps serving while its stream works but it gets no grants. An open addition is still repeated.
+    #[test]
+    fn regression_no_addition_is_opened_without_a_lease() {
+        for (addition_open, expected) in [(None, Move::Wait), (Some(7), Move::AddPeer)] {
+            let facts = Facts {
+                has_lease: false,
+                ..with_stream(StreamState::CaughtUp, addition_open)
+            };
+            assert_eq!(next_move(&record(7, Some(ME), &[ME]), facts), expected);
+        }
     }
 
     #[test]

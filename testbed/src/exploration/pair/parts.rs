@@ -16,6 +16,8 @@ const FIRST_INDEX: u64 = 100;
 const STEP_NS: u64 = 500_000_000;
 /// Steps of grants after which a holder returns the vote.
 const GRANTED_STEPS: usize = 5;
+/// Steps of failures to connect after which a server has given up its heartbeats, if it may.
+const UNCONNECTED_STEPS: u64 = 14;
 /// Steps of silence after which each server has asked its tie-breaker, if it may.
 const SILENT_STEPS: usize = 20;
 
@@ -78,6 +80,8 @@ pub(super) enum Input {
     Called(usize),
     /// It answers heartbeats with this stance: without a grant once, with a grant for seconds.
     Answered(usize, bool),
+    /// It grants leases with this stance for seconds, while no other connection to it can be opened.
+    Unconnected(usize),
     Silence,
     Granted,
     Exists,
@@ -235,13 +239,14 @@ impl Parts {
         FIRST_INDEX + u64::from(self.logs[log].length)
     }
 
-    /// The run after this input, and whether the two servers are together, if the input has a stance.
+    /// The run after this input, and whether the two servers are together, if the input has a stance. For
+    /// [`Input::Unconnected`]: whether the keeper closes the connection of its heartbeats.
     pub(super) fn feed(&mut self, id: RunId, input: Input, store: Store) -> (RunId, bool) {
         if let Some(known) = self.outcomes.get(&(id, input, store)) {
             return *known;
         }
         let mut run = self.run(id).clone();
-        let mut relation = Relation::Together;
+        let (mut relation, mut reconnects) = (Relation::Together, None);
         match input {
             Input::Applied(log) => {
                 run.applied = log;
@@ -261,6 +266,14 @@ impl Parts {
                     self.tick(&mut run, store);
                 }
             }
+            Input::Unconnected(stance) => {
+                reconnects = Some((0..UNCONNECTED_STEPS).any(|step| {
+                    run.now = run.now.plus_ns(STEP_NS);
+                    run.keeper
+                        .on_answer(self.stances[stance], run.now, true, run.now);
+                    self.tick_unconnected(&mut run, store, step * STEP_NS)
+                }));
+            }
             Input::Silence => {
                 for _ in 0..SILENT_STEPS {
                     if run.question.is_none() {
@@ -277,22 +290,30 @@ impl Parts {
                 run = self.start(run.me, next, run.note, run.marked);
             }
         }
-        let outcome = (self.keep(run, store), relation == Relation::Together);
+        let result = reconnects.unwrap_or(relation == Relation::Together);
+        let outcome = (self.keep(run, store), result);
         self.outcomes.insert((id, input, store), outcome);
         outcome
     }
 
     /// Does what the keeper asks for. Saving a note and reading a record take no time.
     fn tick(&mut self, run: &mut Run, store: Store) {
+        self.tick_unconnected(run, store, 0);
+    }
+
+    /// As [`Parts::tick`], after failures to connect. True when the keeper wants new connections for its heartbeats.
+    fn tick_unconnected(&mut self, run: &mut Run, store: Store, unconnected_ns: u64) -> bool {
         let facts = LogFacts {
+            unconnected_ns,
             has_third_voter: true,
             is_configured: true,
             ..LogFacts::default()
         };
         let actions = run.keeper.on_tick(facts, run.now);
         if actions.is_empty() {
-            return;
+            return false;
         }
+        let reconnects = actions.contains(&KeeperAction::Reconnect);
         for action in actions {
             let state = &self.logs[run.applied].state;
             let set_at = state.third_vote.set_at;
@@ -328,10 +349,11 @@ impl Parts {
                 KeeperAction::Propose(command, _) => {
                     run.proposal = Some(number_in(&mut self.commands, command));
                 }
-                KeeperAction::Seize(_) => {}
+                KeeperAction::Seize(_) | KeeperAction::Reconnect => {}
             }
         }
         self.tick(run, store);
+        reconnects
     }
 
     /// The number of a run. Runs that differ only in times, in texts and in the count of their questions are one.

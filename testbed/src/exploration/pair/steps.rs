@@ -1,10 +1,13 @@
 //! A moment of a pair, and everything that can happen in it.
 
-use consensus::state::command::Declare;
+use consensus::liveness::BootTime;
+use consensus::state::command::{Declare, DropSecondary};
 use consensus::state::{Command, Incarnation, Round, ServerId};
 
 use super::PairBounds;
+use super::one_way::{Fault, Loss};
 use super::parts::{Input, LogId, Parts, Question, RunId, Store, number_in};
+use crate::planted::Bug;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Server {
@@ -25,6 +28,8 @@ pub(super) struct Server {
 pub(super) struct Moment {
     pub(super) servers: [Server; 2],
     pub(super) store: Store,
+    /// With it, a server misses or declares the other one only for a real reason.
+    pub(super) fault: Option<Fault>,
     /// A record whose request has failed, and may take effect all the same.
     pub(super) forgotten: Option<u8>,
     /// The command of an operator that changes the tie-breaker.
@@ -122,7 +127,8 @@ impl Steps<'_> {
             self.add("does nothing, and the store acts on a failed request", next);
         }
         let Some((question, _)) = self.parts.run(now.servers[me].run).question else {
-            if now.left.takes > 0 {
+            let is_granted = now.answers_heartbeats(me) && !now.servers[1 - me].has_declared;
+            if now.left.takes > 0 && (now.fault.is_none() || !is_granted) {
                 let next = self.feed(now, me, Input::Silence);
                 self.add("misses the other", next);
             }
@@ -181,10 +187,16 @@ impl Steps<'_> {
             number_in(&mut self.parts.commands, Command::Declare(declare))
         });
         let of_keeper = self.parts.run(now.servers[me].run).proposal;
-        for command in [of_keeper, declaration, now.change].into_iter().flatten() {
+        for command in [of_keeper, declaration, now.change, self.drop_of_peer()]
+            .into_iter()
+            .flatten()
+        {
             for (at, leader) in now.servers.into_iter().enumerate() {
                 let has_room = self.parts.logs[leader.log].length < now.left.entries;
                 if !leader.leads || !has_room || self.parts.has_command(leader.log, command) {
+                    continue;
+                }
+                if now.fault.is_some() && !self.gets_into_log(at, command) {
                     continue;
                 }
                 let (mut next, arrives) = if at == me { (now, true) } else { self.call() };
@@ -199,6 +211,34 @@ impl Steps<'_> {
         }
     }
 
+    /// The proposal of a primary whose stream the fault has broken.
+    fn drop_of_peer(&mut self) -> Option<usize> {
+        let (now, me) = (self.now, self.me);
+        let state = &self.parts.logs[self.parts.run(now.servers[me].run).applied].state;
+        let record = state.modules.values().find(|record| {
+            !now.connects(me) && record.primary == Some(id(me)) && record.in_sync.len() > 1
+        })?;
+        let drop = Command::DropSecondary(DropSecondary {
+            module: record.name.clone(),
+            epoch: record.epoch,
+            primary: id(me),
+            server: id(1 - me),
+        });
+        Some(number_in(&mut self.parts.commands, drop))
+    }
+
+    /// True when the command passes the fault and the keeper of `leader`.
+    fn gets_into_log(&self, leader: usize, command: usize) -> bool {
+        // The command is older than the last response exactly if responses keep coming.
+        let arrived = match self.now.answers_heartbeats(leader) {
+            true => BootTime(0),
+            false => BootTime(u64::MAX),
+        };
+        let keeper = &self.parts.run(self.now.servers[leader].run).keeper;
+        (leader == self.me || self.now.delivers(self.me))
+            && keeper.may_append(&self.parts.commands[command], arrived)
+    }
+
     fn elections(&mut self) {
         let (now, me) = (self.now, self.me);
         let (own, other) = (now.servers[me], now.servers[1 - me]);
@@ -208,6 +248,7 @@ impl Steps<'_> {
         let end = |log: LogId| (self.parts.logs[log].term, self.parts.logs[log].length);
         let term = own.term.max(other.term) + 1;
         if term <= now.left.terms
+            && now.fault.is_none()
             && end(own.log) >= end(other.log)
             && let (mut next, true) = self.call()
         {
@@ -216,7 +257,8 @@ impl Steps<'_> {
             }
             self.add("is elected by both", next);
         }
-        if self.uses_vote() && own.term < now.left.terms {
+        let follows = self.parts.bug == Some(Bug::HolderFollows) && now.delivers_heartbeats(1 - me);
+        if self.uses_vote() && !follows && own.term < now.left.terms {
             let mut next = now;
             (next.servers[me].term, next.servers[me].leads) = (own.term + 1, true);
             self.add("is elected with the third vote", next);
@@ -240,7 +282,7 @@ impl Steps<'_> {
             self.add("commits with the third vote", next);
         }
         let (mut next, is_together) = self.call();
-        if !is_together || other.term > own.term {
+        if !now.delivers(me) || !is_together || other.term > own.term {
             return;
         }
         let shared = self.parts.shared(own.log, other.log);
@@ -252,7 +294,7 @@ impl Steps<'_> {
             follower.log = own.log;
         }
         self.add("replicates", next);
-        if is_open {
+        if is_open && now.connects(me) {
             for server in &mut next.servers {
                 server.committed = server.committed.max(length);
             }
@@ -265,11 +307,33 @@ impl Steps<'_> {
         let (mut next, is_together) = self.call();
         let other = next.servers[1 - me];
         let is_grant = is_together && !other.has_declared;
-        next.servers[me].is_granted |= is_grant;
-        let answer = Input::Answered(self.parts.run(other.run).stance, is_grant);
-        let next = self.feed(next, me, answer);
-        self.add("gets answers to its heartbeats", next);
-        if now.left.declarations > 0 && !now.servers[me].has_declared {
+        let stance = self.parts.run(other.run).stance;
+        if now.answers_heartbeats(me) {
+            next.servers[me].is_granted |= is_grant;
+            let next = self.feed(next, me, Input::Answered(stance, is_grant));
+            self.add("gets answers to its heartbeats", next);
+        }
+        if now.has_only_heartbeats(me) && is_grant {
+            let (run, reconnects) =
+                self.parts
+                    .feed(next.servers[me].run, Input::Unconnected(stance), next.store);
+            next.servers[me].run = run;
+            if reconnects {
+                next.fault = Some(Fault {
+                    server: 1 - me,
+                    loss: Loss::Calls,
+                });
+                self.add(
+                    "cannot connect, and closes the connection of its heartbeats",
+                    next,
+                );
+            }
+        }
+        let state = &self.parts.logs[self.parts.run(now.servers[me].run).applied].state;
+        let is_silent = now.fault.is_none()
+            || !now.delivers_heartbeats(1 - me)
+            || state.vote_holder() == Some(id(me)) && !now.answers_heartbeats(me);
+        if is_silent && now.left.declarations > 0 && !now.servers[me].has_declared {
             let mut next = now;
             next.left.declarations -= 1;
             next.servers[me].has_declared = true;

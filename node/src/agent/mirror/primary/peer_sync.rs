@@ -85,6 +85,7 @@ impl PeerSync {
         }
         let mut applied = self.member.consensus.watch();
         let mut fresh = self.member.start_is_applied();
+        let mut lease = self.member.consensus.lease().changed();
         let (mut obeyed, mut partner) = (None, None);
         loop {
             applied.borrow_and_update();
@@ -103,9 +104,14 @@ impl PeerSync {
                 *self.reintegration.lock() = Reintegration::default();
             }
             let is_fresh = *fresh.borrow_and_update();
+            let has_lease = *lease.borrow_and_update() > consensus::boot_time();
             if let Some(peer) = peer
                 && self
-                    .act(&record, peer, self.facts(peer, is_fresh, is_obeyed))
+                    .act(
+                        &record,
+                        peer,
+                        self.facts(peer, is_fresh, has_lease, is_obeyed),
+                    )
                     .await
             {
                 continue;
@@ -118,6 +124,7 @@ impl PeerSync {
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() { return },
                 changed = fresh.changed() => if changed.is_err() { return },
+                changed = lease.changed(), if !has_lease => if changed.is_err() { return },
                 event = self.events.recv() => match event {
                     Some(event) => self.on_event(event),
                     None => return,
@@ -138,10 +145,11 @@ impl PeerSync {
         }
     }
 
-    fn facts(&self, peer: ServerId, is_fresh: bool, is_obeyed: bool) -> Facts {
+    fn facts(&self, peer: ServerId, is_fresh: bool, has_lease: bool, is_obeyed: bool) -> Facts {
         Facts {
             me: self.member.id(),
             is_fresh,
+            has_lease,
             stream: self.stream.state(),
             addition_open: self.addition.epoch(),
             peer_is_down: self.counts_as_down(peer),

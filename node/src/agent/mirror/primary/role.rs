@@ -446,6 +446,7 @@ mod tests {
             let facts = Facts {
                 me: ME,
                 is_fresh: true,
+                has_lease: true,
                 stream: StreamState::Down,
                 addition_open: None,
                 peer_is_down: true,
