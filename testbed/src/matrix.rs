@@ -4,10 +4,14 @@
 //! A cell is a state, a place of the leader and a set of cut directions. One lab plays many cells: links heal, the cluster
 //! converges, the next cell begins. In every cell: no acknowledged write is lost, the address has one owner on the wire, the
 //! service does what [`expectation`] says, and after healing everything is mirrored again without an operator.
+//!
+//! With a store, further cells have a rule in the firewall of one server instead of cuts ([`one_way`]).
 
 pub mod expectation;
 pub mod links;
+pub mod one_way;
 mod play;
+mod second_module;
 mod workers;
 
 pub(crate) use play::{move_leader, play_in};
@@ -17,6 +21,7 @@ use crate::scenario::figures::Figures;
 use clap::Args;
 use expectation::State;
 use links::{Cuts, VoterPlace};
+use one_way::Firewall;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -43,9 +48,12 @@ pub struct Options {
     /// Only with the leader on this voter: p (primary), s (secondary) or w (witness)
     #[arg(long, value_parser = place)]
     pub leader: Option<VoterPlace>,
-    /// Only these cut directions, as the table prints them: "p>s w>p"
+    /// Only this fault, as the table prints it: "p>s w>p", or with a store "port:s"
     #[arg(long)]
     pub cuts: Option<String>,
+    /// Only the rules of firewalls, with a module on each server
+    #[arg(long, requires = "store")]
+    pub firewalls: bool,
     /// Part K of N of the matrix
     #[arg(long, value_name = "K/N", conflicts_with = "today")]
     pub slice: Option<Slice>,
@@ -108,8 +116,26 @@ pub struct Cell {
     pub state: State,
     /// Where the leader is.
     pub leader: VoterPlace,
-    /// The directions that are cut.
-    pub cuts: Cuts,
+    /// What is lost.
+    pub fault: Fault,
+}
+
+/// The fault of a cell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// The switch loses every frame in these directions.
+    Cuts(Cuts),
+    /// A server of a pair drops some of what it receives.
+    Firewall(Firewall),
+}
+
+impl std::fmt::Display for Fault {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Fault::Cuts(cuts) => cuts.fmt(f),
+            Fault::Firewall(firewall) => firewall.fmt(f),
+        }
+    }
 }
 
 impl std::fmt::Display for Cell {
@@ -117,9 +143,9 @@ impl std::fmt::Display for Cell {
         let Cell {
             state,
             leader,
-            cuts,
+            fault,
         } = self;
-        write!(f, "{state:13} leader {} cut {cuts:23}", leader.letter())
+        write!(f, "{state:13} leader {} cut {fault:23}", leader.letter())
     }
 }
 
@@ -136,10 +162,14 @@ pub fn cells(options: &Options) -> Vec<Cell> {
     for state in State::ALL {
         let can_lead = |place: &VoterPlace| !options.store || *place != VoterPlace::Witness;
         for leader in VoterPlace::ALL.into_iter().filter(can_lead) {
-            cells.extend(Cuts::all().map(|cuts| Cell {
+            let cuts = Cuts::all().filter(|_| !options.firewalls).map(Fault::Cuts);
+            let firewalls = Firewall::all()
+                .filter(|_| options.store)
+                .map(Fault::Firewall);
+            cells.extend(cuts.chain(firewalls).map(|fault| Cell {
                 state,
                 leader,
-                cuts,
+                fault,
             }));
         }
     }
@@ -154,10 +184,11 @@ pub fn cells(options: &Options) -> Vec<Cell> {
             && options
                 .cuts
                 .as_ref()
-                .is_none_or(|cuts| *cuts == cell.cuts.to_string())
+                .is_none_or(|cuts| *cuts == cell.fault.to_string())
             && options.slice.or(today).is_none_or(is_in)
     });
-    cells.sort_by_key(|cell| (cell.state, cell.leader.letter()));
+    let needs_second_module = |cell: &Cell| matches!(cell.fault, Fault::Firewall(_));
+    cells.sort_by_key(|cell| (needs_second_module(cell), cell.state, cell.leader.letter()));
     cells
 }
 
@@ -235,6 +266,7 @@ mod tests {
             state: None,
             leader: None,
             cuts: None,
+            firewalls: false,
             slice: None,
             today: false,
             store: false,

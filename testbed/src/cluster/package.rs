@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use clap::ValueEnum;
 use std::fmt;
 use std::fs;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 /// Overrides where the module directories are.
@@ -143,6 +144,35 @@ pub fn write(lab: &Lab, application: Application) -> anyhow::Result<PathBuf> {
         "{} has a word this lab does not know",
         path.display()
     );
+    fs::write(&path, text)?;
+    Ok(target)
+}
+
+/// Writes a ledger that can run beside the module under test, and makes its replicated directory on every server.
+///
+/// # Errors
+/// The directories cannot be written.
+pub fn write_another_ledger(
+    lab: &Lab,
+    name: &str,
+    (v4, v6): (Ipv4Addr, Ipv6Addr),
+    port: u16,
+) -> anyhow::Result<PathBuf> {
+    for server in lab.servers() {
+        fs::create_dir_all(lab.data_below(server.name()).join(name))?;
+    }
+    let target = lab.site().directory().join("packages").join(name);
+    copy(&modules().join(Application::Ledger.name()), &target)?;
+    let path = target.join("conf/userconfig.xml");
+    let text = fs::read_to_string(&path)?
+        .replace("@DIR@", &lab.data_path().join(name).display().to_string())
+        .replace("@VIP@", &v4.to_string())
+        .replace("@VIP6@", &v6.to_string())
+        .replace(
+            "@TESTBED@",
+            &crate::lab::program("testbed")?.display().to_string(),
+        )
+        .replace("\"8080\"", &format!("\"{port}\""));
     fs::write(&path, text)?;
     Ok(target)
 }

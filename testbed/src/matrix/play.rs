@@ -44,8 +44,8 @@ const LEADER_ATTEMPTS: u32 = 4;
 const SWITCHOVER_MS: u64 = 500;
 const SWAP_DEADLINE: Duration = Duration::from_secs(90);
 
-/// A lab for many cells: mirrored and under load.
-pub(super) fn arena(options: &super::Options) -> anyhow::Result<Arena> {
+/// A cluster without a module.
+pub(super) fn formed(options: &super::Options) -> anyhow::Result<Arena> {
     let mut arena = Arena::formed_with(
         super::topology(options.store),
         Application::Ledger,
@@ -53,6 +53,12 @@ pub(super) fn arena(options: &super::Options) -> anyhow::Result<Arena> {
         Profile::default(),
     )?;
     arena.load = LOAD;
+    Ok(arena)
+}
+
+/// A lab for many cells: mirrored and under load.
+pub(super) fn arena(options: &super::Options) -> anyhow::Result<Arena> {
+    let mut arena = formed(options)?;
     match arena.start_module() {
         Ok(()) => Ok(arena),
         Err(error) => Err(error.context(arena.evidence())),
@@ -71,14 +77,14 @@ fn write_bulk(arena: &Arena, primary: &str) -> anyhow::Result<()> {
 }
 
 /// The voters of a cell by their names.
-struct Voters {
+pub(super) struct Voters {
     primary: String,
     secondary: String,
     third: &'static str,
 }
 
 impl Voters {
-    fn now(arena: &Arena) -> anyhow::Result<Voters> {
+    pub(super) fn now(arena: &Arena) -> anyhow::Result<Voters> {
         let primary = arena.ready()?;
         Ok(Voters {
             secondary: arena.cluster().other(&primary)?,
@@ -87,7 +93,7 @@ impl Voters {
         })
     }
 
-    fn name(&self, place: VoterPlace) -> &str {
+    pub(super) fn name(&self, place: VoterPlace) -> &str {
         match place {
             VoterPlace::Primary => &self.primary,
             VoterPlace::Secondary => &self.secondary,
@@ -103,7 +109,7 @@ impl Voters {
 pub(super) fn play(
     arena: &mut Arena,
     excuses: &Mutex<Excuses>,
-    cell: Cell,
+    (cell, cuts): (Cell, Cuts),
 ) -> anyhow::Result<Figures> {
     let began = wait::boot_ns();
     let round = |arena: &mut Arena| {
@@ -115,7 +121,7 @@ pub(super) fn play(
         }
         .context("move the leader")?;
         arena.ready()?;
-        play_in(arena, cell.state, cell.cuts)
+        play_in(arena, cell.state, cuts)
     };
     let audit = |arena: &mut Arena| arena.audit_since(began).map(drop).context("audit");
     excuse::play(arena, excuses, &[], round, audit)
@@ -127,9 +133,6 @@ pub(super) fn play(
 /// The first promise that was broken.
 pub(crate) fn play_in(arena: &mut Arena, state: State, cuts: Cuts) -> anyhow::Result<Figures> {
     let voters = Voters::now(arena)?;
-    if state == State::Reintegrating {
-        arena.tune(BULK_SPEED)?;
-    }
     let before = arena.all_events()?.len();
     let swap = prepare(arena, state, &voters).context("prepare the state")?;
     let mut figures = Figures::default();
@@ -186,7 +189,11 @@ fn both_ways<'a>(one: &'a str, other: &'a str) -> [Direction<'a>; 2] {
 /// An operator's command that is under way.
 type Running = JoinHandle<anyhow::Result<wait::Finished>>;
 
-fn prepare(arena: &mut Arena, state: State, voters: &Voters) -> anyhow::Result<Option<Running>> {
+pub(super) fn prepare(
+    arena: &mut Arena,
+    state: State,
+    voters: &Voters,
+) -> anyhow::Result<Option<Running>> {
     let secondary = arena.cluster().skcli(&voters.secondary)?;
     match state {
         State::Mirrored => Ok(None),
@@ -196,6 +203,7 @@ fn prepare(arena: &mut Arena, state: State, voters: &Voters) -> anyhow::Result<O
             Ok(None)
         }
         State::Reintegrating => {
+            arena.tune(BULK_SPEED)?;
             secondary.json(&["module", "stop", "-m", MODULE])?;
             wait_alone(arena, voters)?;
             write_bulk(arena, &voters.primary)?;
@@ -320,7 +328,7 @@ fn verify_waits(arena: &Arena, cut: u64) -> anyhow::Result<()> {
 
 /// Mirrored again without an operator; where the module was stopped on one server, that server stays stopped until it is
 /// started for the next cell.
-fn converge(
+pub(super) fn converge(
     arena: &Arena,
     (state, healed): (State, u64),
     voters: &Voters,

@@ -1,6 +1,8 @@
 //! Labs side by side, each of which plays cell after cell until none is left. A lab in which a cell failed is replaced.
 
-use super::{Cell, Options, Played, play};
+use super::expectation::{Service, expected};
+use super::second_module::SecondModule;
+use super::{Cell, Fault, Options, Played, one_way, play};
 use crate::scenario::Arena;
 use crate::scenario::excuse::Excuses;
 use anyhow::Context as _;
@@ -42,24 +44,38 @@ pub(super) fn play_all(cells: Vec<Cell>, options: &Options) -> anyhow::Result<Ve
 }
 
 fn work(board: &Board, options: &Options) -> anyhow::Result<()> {
-    let mut arena: Option<Arena> = None;
+    // The second module comes first, so that its oracles end before the lab.
+    let mut lab: Option<(Option<SecondModule>, Arena)> = None;
     loop {
         let Some(cell) = board.waiting.lock().pop_front() else {
             return Ok(());
         };
-        let mut ready = match arena.take() {
-            Some(arena) => arena,
-            None => play::arena(options).context("make a lab for the matrix")?,
-        };
+        let needs_second = matches!(cell.fault, Fault::Firewall(_));
+        lab.take_if(|(second, _)| second.is_some() != needs_second);
+        let mut ready = match lab.take() {
+            Some(lab) => Ok(lab),
+            None if needs_second => {
+                one_way::arena(options).map(|(arena, second)| (Some(second), arena))
+            }
+            None => play::arena(options).map(|arena| (None, arena)),
+        }
+        .context("make a lab for the matrix")?;
+        let (second, arena) = &mut ready;
         let began = Instant::now();
-        let result = play::play(&mut ready, &board.excuses, cell);
+        let result = match cell.fault {
+            Fault::Cuts(cuts) => play::play(arena, &board.excuses, (cell, cuts)),
+            Fault::Firewall(firewall) => {
+                let second = second.as_ref().context("the lab has no second module")?;
+                one_way::play(arena, second, &board.excuses, (cell, firewall))
+            }
+        };
         let seconds = began.elapsed().as_secs_f64();
         let result = match result {
             Ok(figures) => {
-                arena = Some(ready);
+                lab = Some(ready);
                 Ok(figures)
             }
-            Err(error) => Err(format!("{error:#}\n{}", ready.evidence())),
+            Err(error) => Err(format!("{error:#}\n{}", arena.evidence())),
         };
         board.note(Played { cell, result }, seconds)?;
     }
@@ -69,7 +85,10 @@ impl Board {
     fn note(&self, new: Played, seconds: f64) -> anyhow::Result<()> {
         let mut played = self.played.lock();
         let number = played.len() + 1;
-        let expected = super::expectation::expected(new.cell.state, new.cell.cuts);
+        let expected = match new.cell.fault {
+            Fault::Cuts(cuts) => expected(new.cell.state, cuts),
+            Fault::Firewall(_) => Service::Somewhere,
+        };
         let said = match &new.result {
             Ok(figures) => figures
                 .iter()

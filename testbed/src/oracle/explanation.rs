@@ -49,7 +49,8 @@ fn verify_step(step: &Value) -> anyhow::Result<()> {
         let is_new_run = reason.contains("daemon of ") && reason.contains(" started");
         // A voter may hear the new run before its start is committed.
         let is_new_run = is_new_run || reason.contains("its start is not committed");
-        by_lan || is_new_run || is_dropped
+        let is_one_way = reason.contains("got no response from");
+        by_lan || is_new_run || is_dropped || is_one_way
     };
     ensure!(
         !was_missed || because.iter().any(is_seen),

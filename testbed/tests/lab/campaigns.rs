@@ -13,19 +13,31 @@ fn matrix_slice_of_the_day() {
 }
 
 pub(crate) fn matrix_slice(slice: Option<matrix::Slice>, store: bool) {
-    needs::skip_if(missing_for(store.then_some(Tiebreaker::Bucket)));
-    let options = matrix::Options {
+    play_matrix(&matrix::Options {
+        slice,
+        today: slice.is_none(),
+        ..whole_matrix(store)
+    });
+}
+
+pub(crate) fn whole_matrix(store: bool) -> matrix::Options {
+    matrix::Options {
         state: None,
         leader: None,
         cuts: None,
-        slice,
-        today: slice.is_none(),
+        firewalls: false,
+        slice: None,
+        today: false,
         store,
         labs: 1,
         seed: 1,
         json: false,
-    };
-    let failed = matrix::perform(&options).unwrap();
+    }
+}
+
+pub(crate) fn play_matrix(options: &matrix::Options) {
+    needs::skip_if(missing_for(options.store.then_some(Tiebreaker::Bucket)));
+    let failed = matrix::perform(options).unwrap();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 

@@ -121,6 +121,36 @@ mod guests {
 }
 
 mod campaigns {
+    use testbed::matrix::Options;
+    use testbed::matrix::expectation::State;
+
+    /// One rule of a firewall in a pair with a store, with a module on each server and either as the leader.
+    fn one_way_fault(state: State, fault: &str) {
+        crate::campaigns::play_matrix(&Options {
+            state: Some(state),
+            cuts: Some(fault.to_owned()),
+            ..crate::campaigns::whole_matrix(true)
+        });
+    }
+
+    #[test]
+    #[ignore = "needs a lab"]
+    fn regression_one_way_port_closed_on_the_standby() {
+        one_way_fault(State::Mirrored, "port:s");
+    }
+
+    #[test]
+    #[ignore = "needs a lab"]
+    fn regression_one_way_primary_receives_nothing() {
+        one_way_fault(State::Mirrored, "packets:p");
+    }
+
+    #[test]
+    #[ignore = "needs a lab"]
+    fn one_way_port_closed_on_the_source_of_a_resync() {
+        one_way_fault(State::Reintegrating, "port:p");
+    }
+
     #[test]
     #[ignore = "needs a lab"]
     fn matrix_slice_with_a_store() {
