@@ -74,7 +74,7 @@ async fn a_server_that_cannot_connect_to_the_leader_takes_the_vote() {
     let (cluster, [_, second]) = pair_with_two_modules().await;
     cluster.wires.refuse_new(2, 1);
     assert!(drops_peer(&cluster, &second, 2, PATIENCE).await);
-    assert_eq!(cluster.node(2).state().vote_holder(), Some(ServerId(2)));
+    assert!(cluster.node(2).on().third_vote().is_held_here);
 }
 
 #[tokio::test(flavor = "multi_thread")]
