@@ -141,7 +141,7 @@ mod campaigns {
 
     #[test]
     #[ignore = "needs a lab"]
-    fn regression_one_way_primary_receives_nothing() {
+    fn one_way_primary_receives_nothing() {
         one_way_fault(State::Mirrored, "packets:p");
     }
 
