@@ -21,6 +21,7 @@ use crate::{confirm, render};
 pub(super) const WAIT_S: u64 = 4 * 3600;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+const FIRST_CHECKS_MAX: Duration = Duration::from_secs(30);
 /// A standby that shows no sync for this long needs an operator.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
@@ -104,7 +105,7 @@ pub(crate) async fn protect(
                 author: author(),
                 ..Default::default()
             };
-            done = answer(WAIT_S, daemon.module().await?.drill(request)).await?;
+            done = drill_when_checked(request, daemon).await?;
         } else {
             done = done.followed_by([format!(
                 "the standby is in sync; to test it: skcli module drill {module}"
@@ -112,6 +113,24 @@ pub(crate) async fn protect(
         }
     }
     output.module_change(&module, false, &done)
+}
+
+/// A drill is refused until the first checks of the module have finished, and a small copy is in sync before that.
+async fn drill_when_checked(
+    request: api::v1::ModuleRequest,
+    daemon: &DaemonClient,
+) -> Result<ChangeReply, Failure> {
+    let (mut client, began) = (daemon.module().await?, Instant::now());
+    let trial = api::v1::ModuleRequest {
+        dry_run: true,
+        ..request.clone()
+    };
+    while began.elapsed() < FIRST_CHECKS_MAX
+        && answer(0, client.drill(trial.clone())).await.is_err()
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    answer(WAIT_S, client.drill(request)).await
 }
 
 pub(crate) async fn unprotect(
