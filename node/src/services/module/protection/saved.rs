@@ -77,8 +77,13 @@ pub(super) async fn restore(
         note_on_module(&member, module, &request.author, note);
         lines.push(step);
     }
+    // Logins are not chosen by file.
+    let option = match restored.iter().all(|path| module::Matching::may_copy(path)) {
+        true => " --file PATH",
+        false => "",
+    };
     lines.push(Line::advice(format!(
-        "they count as an edit on {name}; to copy them to the other servers now: skcli module match {module} --from {name} --file PATH"
+        "they count as an edit on {name}; to copy them to the other servers now: skcli module match {module} --from {name}{option}"
     )));
     Ok(ChangeReply::new(lines, outline.epoch.0))
 }
