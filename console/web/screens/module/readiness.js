@@ -82,7 +82,7 @@ const drill = ({ name, epoch }) =>
 export function Readiness({ module }) {
   const all = troublesOf(module);
   const open = all.filter(({ accepted }) => !accepted);
-  const differs = all.some(({ kind }) => ["settings_differ", "settings_held", "owners_differ", "unit_unguarded"].includes(kind));
+  const differs = all.some(({ kind }) => ["settings_differ", "owners_differ", "unit_unguarded"].includes(kind));
   const [sign, text] = verdict(module, open) ?? [];
   return html`
     <section class="card stack" aria-label=${own("readiness")}>
