@@ -174,6 +174,14 @@ impl History {
         ensure(result.is_ok() || fault != Fault::None, || {
             format!("{result:?}")
         })?;
+        // The next automatic copy may complete an operator's choice.
+        for (path, version) in theirs
+            .iter()
+            .filter(|_| result.is_err() && *choice != Choice::None)
+        {
+            let versions = self.agreed.entry(path.clone()).or_insert([None].into());
+            versions.insert(Some(version.clone()));
+        }
         let mut late_edits = Tree::new();
         if result.is_err() && self.bug != Some(Bug::NoRecovery) {
             if self.random.random_ratio(1, 4) {
