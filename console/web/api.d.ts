@@ -419,6 +419,7 @@ export interface MaintenanceView {
 }
 
 export interface MatchOptions {
+  files?: Array<string>;
   from?: string;
 }
 
@@ -713,9 +714,28 @@ export interface ResourceReply {
   value: string;
 }
 
+export interface RestoreFilesOptions {
+  files?: Array<string>;
+  server?: string;
+  set?: string;
+}
+
+export interface SavedFilesView {
+  bytes: number;
+  count: number;
+  files: Array<string>;
+  name: string;
+  server: string;
+}
+
 export interface SavedSetView {
   directory: string;
   server: string;
+}
+
+export interface SavedView {
+  sets: Array<SavedFilesView>;
+  unreachable: Array<string>;
 }
 
 export interface Seizure {

@@ -20,6 +20,7 @@ fn every_module_command_takes_the_name_with_and_without_a_flag() {
             "maintenance" | "checkers" => "off NAME",
             "install" => "NAME db.safe",
             "set" => "NAME -r custom.a -v up",
+            "restore-files" => "NAME --set 20270105T140000.000Z@shop",
             "errd" => "enable batch NAME",
             "exec" => "NAME -- true",
             "note" => "NAME hello",
