@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
+use super::entry::Content;
 use super::ledger::{Agreement, History, Ledger, Past, Record, Scope, Set, is_within};
 use super::{Entry, Snapshot, Update};
-use crate::tree;
+use crate::{paths, tree};
 
 /// A directory with fewer files may lose half of them in an ordinary edit.
 const VANISHED_MIN: usize = 10;
@@ -57,6 +58,15 @@ pub enum Damage {
     TargetVolume(PathBuf),
     /// This listed path, all of its files, or more than half of them have vanished from the source.
     Vanished(PathBuf),
+    /// The source has replaced a directory by a link to a place that is not copied, so the target would lose its files.
+    Moved {
+        /// The link.
+        from: PathBuf,
+        /// Where it leads.
+        to: PathBuf,
+        /// The set that would have to include that place.
+        set: Set,
+    },
 }
 
 /// The result of comparing two servers.
@@ -447,8 +457,26 @@ fn damage(scope: &Scope, source: Party<'_>, target: Party<'_>, rows: &Rows<'_>) 
         removes_files && (!has_files || before >= now + VANISHED_MIN && now * 2 < before)
     };
     let vanished = || scope.tops.iter().find(has_vanished).cloned();
+    let moved = |(path, row): (&&Path, &Row<'_>)| {
+        let Content::Link(link) = &row.source.entry?.content else {
+            return None;
+        };
+        let to = paths::resolve(tree::parent(path), link);
+        let is_decided = is_within(&to, &scope.tops) || is_within(&to, &scope.skipped);
+        let mut inside = below(rows, path).skip(1);
+        let removes_files = inside.any(|row| {
+            row.outcome == Outcome::Copied
+                && row.target.entry.is_some_and(|old| !old.is_directory())
+        });
+        (row.outcome == Outcome::Copied && removes_files && !is_decided).then_some(Damage::Moved {
+            from: path.to_path_buf(),
+            to,
+            set: source.past?.set,
+        })
+    };
     on_other_volume(source, true)
         .map(Damage::SourceVolume)
+        .or_else(|| rows.iter().find_map(moved))
         .or_else(|| vanished().map(Damage::Vanished))
         .or_else(|| on_other_volume(target, false).map(Damage::TargetVolume))
 }

@@ -21,7 +21,7 @@ use crate::tree;
 const RECORDS_MAX: usize = 2 * super::content::ENTRIES_MAX;
 
 /// The files of a module that are compared together.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Set {
     /// Those of `<file>`, and those that they name.
     Settings,

@@ -168,6 +168,30 @@ fn regression_a_damaged_source_is_noticed() {
 }
 
 #[test]
+fn regression_a_directory_that_has_moved_behind_a_link_is_not_removed() {
+    let damage = |script| {
+        let site = agreed(
+            Set::Settings,
+            "mkdir conf.d; echo 1 >conf.d/a; echo 1 >main",
+        );
+        site.sh(0, script);
+        let damage = site.compare(0, &Choice::None).damage;
+        damage.map(
+            |damage| matches!(damage, Damage::Moved { to, .. } if to.ends_with("live/elsewhere")),
+        )
+    };
+    assert_eq!(
+        damage("mv conf.d ../elsewhere; ln -s ../elsewhere conf.d"),
+        Some(true)
+    );
+    assert_eq!(
+        damage("cd ..; mv top elsewhere; ln -s elsewhere top"),
+        Some(true)
+    );
+    assert_eq!(damage("mv conf.d new.d; ln -s new.d conf.d"), None);
+}
+
+#[test]
 fn regression_holes_stay_holes_and_a_set_that_does_not_fit_is_refused() {
     let site = agreed(Set::Content, "echo 1 >page");
     site.sh(

@@ -97,7 +97,10 @@ impl History {
                 clear();
                 write(if self.random.random() { 0 } else { 70_000 })
             }
-            5 => Ok(clear()),
+            5 => {
+                clear();
+                Ok(())
+            }
             6 | 7 => {
                 let _ = fs::remove_file(&path);
                 fs::create_dir_all(&path)

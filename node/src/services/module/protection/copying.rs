@@ -7,7 +7,7 @@ use consensus::state::ServerId;
 use module::shell_words;
 use protect::fallback::starts::Known;
 use protect::fallback::{FindFallback, StoreFallback};
-use protect::files::{Apply, Comparison, CopyTask, Damage, Held, Servers, Side, Update};
+use protect::files::{Apply, Comparison, CopyTask, Damage, Held, Servers, Set, Side, Update};
 
 use super::abridged;
 use crate::member::Member;
@@ -87,6 +87,18 @@ impl Route<'_> {
         };
         let (why, otherwise) = match &comparison.damage {
             None => return Ok(()),
+            Some(Damage::Moved { from, to, set }) => {
+                let (from, to) = (from.display(), to.to_string_lossy());
+                let why = format!(
+                    "on {source}, {from} has become a link to {to}, which is not copied, so {target} keeps its files"
+                );
+                let option = match set {
+                    Set::Settings => "--file",
+                    Set::Content => "--dir",
+                };
+                let next = shell_words(&["skcli", "module", "add", self.module, option, &to]);
+                return Err(Refusal::not_now(self.what, why).next(next));
+            }
             Some(Damage::SourceVolume(point)) => (volume(&source, point), "mount it again"),
             Some(Damage::TargetVolume(point)) => (volume(&target, point), "mount it again"),
             Some(Damage::Vanished(path)) => (

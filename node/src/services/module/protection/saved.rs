@@ -3,6 +3,7 @@
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, RestoreFilesRequest, SavedFilesView, SavedRequest, SavedView};
 use consensus::state::Note;
+use module::{Matching, shell_words};
 use protect::files::saved::{ListSaved, RestoreSaved};
 
 use super::copying::{chosen_paths, paths};
@@ -57,6 +58,7 @@ pub(super) async fn restore(
         let why = format!("{name} is not a server of {module}");
         return Err(Refusal::invalid(WHAT, why).next(format!("skcli module saved {module}")));
     }
+    let directory = format!("/var/lib/sidekick/replaced/{}", request.set);
     let restore = RestoreSaved {
         module: module.to_string(),
         name: request.set,
@@ -64,7 +66,14 @@ pub(super) async fn restore(
         backup: backup_directory(),
         is_dry_run: request.dry_run,
     };
-    let restored = task::run(&member, server, WHAT, restore).await?;
+    let restored = task::run(&member, server, WHAT, restore).await;
+    let restored = restored.map_err(|refusal| match refusal.next_command() {
+        "" => refusal.next(format!(
+            "{}    # on {name}; copy what you need from there",
+            shell_words(&["ls", "-lR", &directory])
+        )),
+        _ => refusal,
+    })?;
     let step = format!(
         "on {name}, these files are restored, and the present ones are saved: {}",
         paths(&restored)
@@ -77,13 +86,18 @@ pub(super) async fn restore(
         note_on_module(&member, module, &request.author, note);
         lines.push(step);
     }
-    // Logins are not chosen by file.
-    let option = match restored.iter().all(|path| module::Matching::may_copy(path)) {
-        true => " --file PATH",
-        false => "",
-    };
+    let mut command = format!("skcli module match {module} --from {name}");
+    if !restored.iter().all(|path| Matching::may_copy(path)) {
+        lines.push(Line::risk(format!(
+            "all accounts of {name} return to that time, also root and the administrators: later accounts are removed, and later passwords are lost"
+        )));
+    } else if let [path] = &restored[..] {
+        command += &format!(" {}", shell_words(&["--file", &path.to_string_lossy()]));
+    } else {
+        command += " --file PATH    # for each file or directory";
+    }
     lines.push(Line::advice(format!(
-        "they count as an edit on {name}; to copy them to the other servers now: skcli module match {module} --from {name}{option}"
+        "they count as an edit on {name}; to copy them to the other servers now: {command}"
     )));
     Ok(ChangeReply::new(lines, outline.epoch.0))
 }

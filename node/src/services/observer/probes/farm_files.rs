@@ -269,6 +269,13 @@ impl Source {
         {
             return pause;
         }
+        // A large copy takes minutes, during which the other servers serve outdated content.
+        if is_well
+            && !ours.content_standing.is_recorded
+            && let Some(probes) = member.probes.farms.lock().get_mut(module)
+        {
+            probes.rollout = Some(Pending.with("its content has changed, and is being copied"));
+        }
         let progress = Box::pin(rollout.run(&ours, causes.copies_settings)).await;
         self.last = Some((causes, began));
         self.result = Some(match progress.obstacle {

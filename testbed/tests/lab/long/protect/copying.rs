@@ -108,6 +108,25 @@ fn regression_edits_on_both_sides_of_a_failover_stay_until_the_operator_chooses(
 
 #[test]
 #[ignore = "needs a lab"]
+fn regression_settings_that_have_moved_behind_a_link_follow_once_they_are_added() {
+    const ADD: &str = "skcli module add tiny --file /opt/conf/tiny";
+    let pair = protected("");
+    pair.run(
+        "s1",
+        "mkdir /opt/conf; mv /etc/tiny /opt/conf; ln -s /opt/conf/tiny /etc/tiny",
+    );
+    pair.wait_reported("s1", ADD);
+    pair.fails("s1", "skcli module match tiny --yes", ADD);
+    pair.run("s2", "test ! -L /etc/tiny; grep limit /etc/tiny/main.conf");
+    pair.run("s1", &format!("{ADD} --yes; skcli module match tiny --yes"));
+    pair.run("s2", "test -L /etc/tiny; grep limit /etc/tiny/main.conf");
+    pair.wait_healthy();
+    pair.cut("s1");
+    pair.until("s2", SERVES);
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn regression_a_killed_database_does_not_get_its_former_access_rules_back() {
     const HBA: &str = "/etc/postgresql/17/main/pg_hba.conf";
     const CONNECTS: &str = "psql -w -h 10.77.1.100 -U postgres -c 'select 1'";
