@@ -17,7 +17,7 @@ pub enum CacheMode {
     WriteBack,
     /// It is made here, queued for the secondary and answered.
     WriteBehind,
-    /// As `WriteBehind` for the content of files beyond their first [`MACHINE_STATE_BYTES_MAX`], and otherwise as `WriteThrough`.
+    /// As `WriteBehind` for the content of files beyond their first 4 MiB, and otherwise as `WriteThrough`.
     WriteBehindDisks,
 }
 

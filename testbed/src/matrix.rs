@@ -5,7 +5,7 @@
 //! converges, the next cell begins. In every cell: no acknowledged write is lost, the address has one owner on the wire, the
 //! service does what [`expectation`] says, and after healing everything is mirrored again without an operator.
 //!
-//! With a store, further cells have a rule in the firewall of one server instead of cuts ([`one_way`]).
+//! With a store, further cells have a rule in the firewall of one server instead of cuts (`one_way`).
 
 pub mod expectation;
 pub mod links;

@@ -21,7 +21,7 @@ pub fn literal(text: &str) -> String {
     }
 }
 
-/// Adds the macro that [`literal`] uses to `configuration`, if it is needed and missing.
+/// Adds the macro that [`literal()`] uses to `configuration`, if it is needed and missing.
 #[must_use]
 pub fn define_literals(mut configuration: String) -> String {
     if configuration.contains(PERCENT)
@@ -33,7 +33,7 @@ pub fn define_literals(mut configuration: String) -> String {
     configuration
 }
 
-/// The text that [`literal`] has turned into `value`.
+/// The text that [`literal()`] has turned into `value`.
 pub(crate) fn text_of_literal(value: &str) -> Option<String> {
     let value = value.replace(PERCENT, "%");
     Some(quick_xml::escape::unescape(&value).ok()?.into_owned())

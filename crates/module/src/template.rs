@@ -190,7 +190,7 @@ impl Template {
     }
 }
 
-/// The text as the value of an XML attribute, in which a line end or tab would become a space. A configuration needs [`literal`].
+/// The text as the value of an XML attribute, in which a line end or tab would become a space. A configuration needs [`literal()`].
 pub fn escaped(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
