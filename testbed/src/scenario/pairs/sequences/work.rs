@@ -182,7 +182,8 @@ mod tests {
         (
             "they only read",
             "Cluster/State Cluster/StateWithVersions Cluster/Plan Cluster/UpgradeProgress Cluster/Events Cluster/TiebreakerState \
-            Module/Configuration Module/List Module/State Module/Diverged Module/Log Module/Explain Module/Ask Maintenance/ShowBackup Protection/ListServices Protection/Coverage",
+            Module/Configuration Module/List Module/State Module/Diverged Module/Log Module/Explain Module/Ask Maintenance/ShowBackup Protection/ListServices Protection/Coverage \
+            Protection/ListSaved",
         ),
         (
             "they concern farms",
@@ -206,7 +207,7 @@ mod tests {
         ),
         (
             "they need booted systems; see tests/lab/long/protect",
-            "Protection/Protect Protection/Unprotect Protection/MatchServers Module/DisableUnits",
+            "Protection/Protect Protection/Unprotect Protection/MatchServers Protection/RestoreFiles Module/DisableUnits",
         ),
         (
             "it needs a guest of libvirt; see tests/lab/long/vm",
