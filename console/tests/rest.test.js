@@ -125,10 +125,11 @@ const REFUSED_SAMPLES = {
     "DELETE /users/{name}",
     "DELETE /users/{name}/factor",
   ],
-  // All members are up, shop runs on both servers, and a witness breaks the ties, and there is no farm, provider or backup schedule.
+  // All members are up, shop runs on both servers, and a witness breaks the ties, and there is no farm, provider, backup schedule or saved set.
   409: [
     "POST /modules/{module}/backup/run",
     "POST /modules/{module}/cancel-move",
+    "POST /modules/{module}/restore-files",
     "POST /modules/{module}/unprotect",
     "POST /cluster/members/{member}/drain",
     "POST /cluster/tiebreaker/seize",
