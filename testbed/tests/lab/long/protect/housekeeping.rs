@@ -201,7 +201,7 @@ fn regression_the_defaults_of_a_replacement_do_not_overwrite_the_settings() {
     // As after a join that could not match, and after another module has pushed that join out of the events.
     pair.run(
         "s2",
-        "pg_conftool show work_mem | grep 12MB; pg_conftool remove work_mem",
+        "pg_conftool show work_mem | grep 12MB; pg_conftool remove work_mem; rm /var/lib/sidekick/modules/postgresql/agreed-settings.json",
     );
     pair.run("s1", "skcli module new busy --template mirror --set ADDRESS=none DIR=none; skcli module install busy --servers s1,s2
         for _ in $(seq 500); do skcli module start busy --server s1; skcli module stop busy --server s1; done >/dev/null");
