@@ -198,11 +198,12 @@ impl Member {
 
     /// A proposal of this daemon itself.
     pub fn proposal(&self, command: Command, evidence: &str) -> Proposal {
-        self.proposal_by(
-            command,
-            &format!("{} {}", self.identity.kind, self.name()),
-            evidence,
-        )
+        self.proposal_by(command, &self.author(), evidence)
+    }
+
+    /// The author of what this member does without a command.
+    pub fn author(&self) -> String {
+        format!("{} {}", self.identity.kind, self.name())
     }
 
     /// A proposal in the name of `author`.

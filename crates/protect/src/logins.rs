@@ -7,6 +7,7 @@ mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,9 @@ struct Person {
     login: Login,
     id: u32,
     has_home: bool,
+    /// Another user owns the home, such as a former holder of the name or of the number.
+    #[serde(default)]
+    is_home_foreign: bool,
 }
 
 /// Who can administer a server.
@@ -89,6 +93,8 @@ impl ReadLogins {
         for person in logins.people.values_mut() {
             let home = Path::new(&person.login.home);
             person.has_home = crate::paths::is_on_local_disk(home, &mounts) && home.is_dir();
+            person.is_home_foreign =
+                person.has_home && home.metadata().is_ok_and(|found| found.uid() != person.id);
         }
         Ok(Logins {
             privileges: Privileges::read(),
@@ -147,6 +153,7 @@ impl Logins {
                     login,
                     id,
                     has_home: false,
+                    is_home_foreign: false,
                 },
             ))
         };

@@ -333,6 +333,14 @@ impl<'a> Assessment<'a> {
             let detail = held.result.as_ref().map_or("", |result| &result.detail);
             let fields = [("detail", detail), ("command", &held.next)];
             self.raise(Kind::SettingsHeld, Some(primary), &fields);
+            // Its usual command would be refused.
+            for found in &mut self.found.troubles {
+                if found.kind == Kind::SettingsDiffer
+                    && found.trouble.module == self.record.name.as_str()
+                {
+                    found.trouble.next_command.clone_from(&held.next);
+                }
+            }
         }
         if let Some(saved) = &audit.reverted {
             self.raise(Kind::SettingsReverted, Some(primary), &[("names", saved)]);

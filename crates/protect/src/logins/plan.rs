@@ -81,6 +81,16 @@ impl LoginPlan {
                 {
                     plan.agreed.entries.insert(name.clone(), digest);
                 }
+                if let [Some(ours), Some(theirs)] =
+                    [source, target].map(|side| side.people.get(name))
+                    && their_entry.is_some()
+                    && ours.has_home
+                    && !ours.is_home_foreign
+                    && theirs.is_home_foreign
+                {
+                    let why = "another user owns its home there, until you run chown";
+                    plan.conflicts.insert(name.clone(), why.to_owned());
+                }
                 continue;
             }
             let is_changed =
@@ -302,6 +312,26 @@ mod tests {
             assert!(plan.changes.is_empty() && plan.conflicts["all changes"].contains(why));
             let confirmed = LoginPlan::new(&source, &target, Occasion::Choice);
             assert!(!confirmed.changes.is_empty());
+        }
+    }
+
+    #[test]
+    fn regression_a_home_of_another_user_is_reported() {
+        let with_home = |is_home_foreign| {
+            let mut logins = server("clerk=$1", "");
+            let clerk = logins.people.get_mut("clerk").unwrap();
+            (clerk.has_home, clerk.is_home_foreign) = (true, is_home_foreign);
+            logins.ledger.insert("clerk".to_owned(), String::new());
+            logins
+        };
+        // A home may belong to root on purpose, as for a chroot of SFTP.
+        for (ours, theirs, is_reported) in [
+            (false, true, true),
+            (true, true, false),
+            (false, false, false),
+        ] {
+            let plan = LoginPlan::new(&with_home(ours), &with_home(theirs), Occasion::Routine);
+            assert_eq!(plan.conflicts.contains_key("clerk"), is_reported);
         }
     }
 

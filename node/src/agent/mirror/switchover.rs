@@ -53,10 +53,9 @@ impl Switchover {
             Some(record) if record.in_sync.len() < 2 => SwapRefused::NoSecondary,
             Some(record) if self.epoch() == Some(record.epoch) => SwapRefused::UnderWay {
                 at: record.epoch,
-                by: self.person(record.epoch).map_or_else(
-                    || format!("server {}", cx.member.name()),
-                    |first| first.author.clone(),
-                ),
+                by: self
+                    .person(record.epoch)
+                    .map_or_else(|| cx.member.author(), |first| first.author.clone()),
             },
             Some(record) => {
                 let script = asker.script();

@@ -259,11 +259,12 @@ pub(in crate::services) fn note_on_module(
         return;
     }
     let (member, module) = (Arc::clone(member), module.clone());
-    let proposal = member.proposal_by(
-        Command::NoteOnModule(NoteOnModule { module, note }),
-        author,
-        evidence::Cause::COMMAND,
-    );
+    let cause = match author == member.author() {
+        true => "",
+        false => evidence::Cause::COMMAND,
+    };
+    let command = Command::NoteOnModule(NoteOnModule { module, note });
+    let proposal = member.proposal_by(command, author, cause);
     tokio::spawn(async move {
         if let Err(error) = member
             .consensus

@@ -98,7 +98,7 @@ async fn record(daemon: &Daemon, member: &Arc<Member>) -> Result<(), Refusal> {
         content: SavedTreesDocument { all }.encode_to_vec(),
         note: None,
     };
-    let author = format!("server {}", member.name());
+    let author = member.author();
     let mut change = VerbChange::new(member, WHAT, &author, false).awaited();
     change.make(Command::WriteDocument(write)).await
 }

@@ -41,7 +41,7 @@ async fn check(
     module: &ModuleName,
 ) -> Result<Option<StartWarning>, Refusal> {
     let (state, record) = newest_mirror(member, WHAT, module.as_str()).await?;
-    let (server, author) = (member.id(), format!("server {}", member.name()));
+    let (server, author) = (member.id(), member.author());
     if !is_started_by_boot(&state, &record, server) {
         return Ok(None);
     }

@@ -51,9 +51,13 @@ pub(super) async fn here(
     const WHAT: &str = NOT_SWAPPED;
     let member = require_member(daemon, WHAT)?;
     // A script asks because the application has failed, which cannot wait.
+    let mut risks = Vec::new();
     if !request.dry_run && !request.from_script {
         await_package_managers(&member, request).await?;
         await_images(daemon, &member, request).await?;
+        // The findings of this primary end with the handover. This may wait, so it precedes the checks.
+        let (_, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
+        risks = switchover_risks(daemon, &member, &record).await;
     }
     let (state, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
     check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
@@ -124,8 +128,6 @@ pub(super) async fn here(
         .map_err(|refusal| refusal.next(state_command))?;
     let state = member.state();
     let reply = ChangeReply::new([swapped(&state, &record.name, epoch)], epoch.0);
-    // A wait before the handover would outdate the checks above.
-    let mut risks = switchover_risks(daemon, &member, &record).await;
     risks.extend(risk_of_differences(&state, &record));
     Ok(reply.followed_by(risks.into_iter().map(Line::risk)))
 }

@@ -79,11 +79,7 @@ async fn tend(
     maintenance: &Maintenance,
     backup: Option<&Backup>,
 ) -> Result<(), Refusal> {
-    let (now, installation, author) = (
-        unix_ms(),
-        record.installation,
-        format!("server {}", member.name()),
-    );
+    let (now, installation, author) = (unix_ms(), record.installation, member.author());
     let editor = Editor {
         member,
         what: WHAT,

@@ -131,14 +131,7 @@ impl Follower<'_> {
             format!("the settings were copied: {detail}"),
         );
         // The event also makes both servers survey the module.
-        records::record(
-            member,
-            self.module,
-            &format!("server {}", member.name()),
-            &|_| {},
-            Some(note),
-        )
-        .await
+        records::record(member, self.module, &member.author(), &|_| {}, Some(note)).await
     }
 }
 

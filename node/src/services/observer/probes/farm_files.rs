@@ -221,7 +221,7 @@ impl Source {
             }
             return INTERVAL;
         };
-        let author = format!("server {}", member.name());
+        let author = member.author();
         let rollout = Rollout::new(
             (&subject.daemon, member),
             module,

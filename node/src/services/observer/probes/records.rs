@@ -118,7 +118,7 @@ fn service(subject: &Subject, report: &Report) -> Service {
 
 impl Unrecorded {
     async fn flush(&mut self, member: &Arc<Member>, module: &ModuleName) -> Result<(), Refusal> {
-        let author = || format!("server {}", member.name());
+        let author = || member.author();
         if let Some(count) = self.differences {
             let edit = |results: &mut ModuleTestResults| {
                 results.differences = count;

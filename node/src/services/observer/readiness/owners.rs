@@ -98,7 +98,7 @@ async fn record(
     if state.documents.is_empty() {
         require_release(member, WHAT).await?;
     }
-    let author = format!("server {}", member.name());
+    let author = member.author();
     Editor {
         member,
         what: WHAT,

@@ -165,7 +165,7 @@ pub(super) async fn publish(
 }
 
 async fn write(member: &Arc<Member>, change: impl Fn(&mut Maintenance)) -> anyhow::Result<()> {
-    let author = format!("server {}", member.name());
+    let author = member.author();
     let editor = Editor {
         member,
         what: WHAT,
