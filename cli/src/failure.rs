@@ -79,14 +79,6 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// The running daemon does not know `option`.
-    pub(crate) fn ignored(option: &str) -> Failure {
-        Failure::Usage {
-            what: format!("the daemon runs an earlier release, which has ignored {option}"),
-            next: "systemctl restart sidekick".to_owned(),
-        }
-    }
-
     /// Turns the error of a call into a failure. A daemon puts an `Explained` into its errors.
     pub(crate) fn from_status(status: Status) -> Failure {
         use std::error::Error;

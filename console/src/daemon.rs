@@ -108,11 +108,6 @@ impl Daemon {
         Ok(response.map(Body::new))
     }
 
-    /// True when the daemon runs a release that has no socket for the console.
-    pub(crate) fn is_older(&self) -> bool {
-        !self.socket.exists() && self.socket.with_file_name("control.sock").exists()
-    }
-
     /// Finds out why the daemon does not answer.
     pub(crate) async fn absence(&self) -> Problem {
         let Err(error) = UnixStream::connect(&self.socket).await else {
@@ -120,12 +115,6 @@ impl Daemon {
         };
         let socket = self.socket.display();
         match error.kind() {
-            ErrorKind::NotFound if self.is_older() => {
-                let why = format!(
-                    "it has no {socket}, so it still runs the release before the console; a restart hands its modules over"
-                );
-                Problem::no_daemon(why).next("systemctl restart sidekick")
-            }
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
                 Problem::no_daemon("it is not running")
             }

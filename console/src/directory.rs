@@ -7,7 +7,6 @@ use std::sync::{Arc, LazyLock};
 
 use api::console::v1::edit_request::Edit;
 use api::console::v1::{Ldap, OpenId};
-use api::features::Feature;
 use axum::Json;
 use axum::extract::State;
 use http::{HeaderMap, Uri};
@@ -104,12 +103,6 @@ async fn put_openid(
 ) -> Result<Outcome, Problem> {
     openid::complete(&mut settings)
         .map_err(|error| Problem::invalid(NOT_SAVED, format!("{error:#}")))?;
-    // An earlier daemon would silently drop this field.
-    if !settings.fresh_login.is_empty() && !change.app.setup.now().supports(Feature::Logins) {
-        let why =
-            "the daemon of this server runs an earlier release, which does not support fresh_login";
-        return Err(Problem::invalid(NOT_SAVED, why).next("systemctl restart sidekick"));
-    }
     let mut outcome = change.edit(Edit::PutOpenid(settings.clone())).await?;
     if let Outcome::Plan(plan) = &mut outcome {
         let setup = change.app.setup.now();

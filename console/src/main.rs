@@ -156,9 +156,9 @@ async fn serve(args: Args) -> anyhow::Result<()> {
     }
 }
 
-/// The port opens once there is a certificate. An older daemon gives none, and then plain HTTP says what to do.
+/// The port opens once there is a certificate.
 async fn listen(address: SocketAddr, app: Arc<App>) -> anyhow::Result<()> {
-    while app.setup.now().key_pem.is_empty() && !app.daemon.is_older() {
+    while app.setup.now().key_pem.is_empty() {
         tokio::time::sleep(CERTIFICATE_POLL).await;
     }
     let socket = listener::bind(address).with_context(|| {

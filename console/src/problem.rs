@@ -175,8 +175,8 @@ impl From<Status> for Problem {
             _ => http_status(status.code()),
         };
         let mut problem = Problem::of(code, &explained.what, &explained.why);
-        if !explained.stable_kind().is_empty() {
-            problem = problem.kind(explained.stable_kind());
+        if !explained.kind.is_empty() {
+            problem = problem.kind(&explained.kind);
         }
         problem.fields.extend(explained.fields);
         if !explained.next_command.is_empty() {

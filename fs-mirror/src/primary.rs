@@ -259,19 +259,16 @@ impl Primary {
         hello: &Hello,
         dialogue: Dialogue,
     ) -> Result<Arc<Journaling<Answer>>, AttachError> {
-        let (dialogue, handle) = (Arc::new(dialogue), link.handle());
+        let dialogue = Arc::new(dialogue);
         self.replicator
             .attach(link, hello, Arc::clone(&dialogue) as _)?;
-        if self.replicator.has_notices(hello.session) {
-            self.fs.allow_unbinding(hello.session);
-        }
+        self.fs.allow_unbinding(hello.session);
         *self.dialogue.lock() = Arc::clone(&dialogue);
         Ok(Arc::new(Journaling {
             copy: Arc::clone(&self.copy),
             fs: Arc::clone(&self.fs),
             replicator: Arc::clone(&self.replicator),
             dialogue,
-            link: handle,
             session: hello.session,
             resume_point: Mutex::default(),
             has_refused: AtomicBool::new(false),

@@ -229,7 +229,6 @@ impl Daemon {
     /// # Errors
     /// The control socket cannot be bound, or this server's identity or log is damaged.
     pub async fn run(self: Arc<Self>) -> anyhow::Result<End> {
-        // This one comes first, because the console takes a control socket without it for a daemon of the first release.
         let console = ControlSocket::bind_console(&self.paths.console_socket());
         let control = ControlSocket::bind(&self.paths.control_socket())?;
         self.spawn_for_server(self.watchdog.clone().keep_beating());

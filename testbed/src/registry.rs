@@ -400,9 +400,6 @@ macro_rules! scenarios {
             store_server_replaced: "a pair with a store loses a server with its disk; a new one takes its place, and later takes over",
                 Pair(Some(Share)) => pairs::setting::server_replaced,
                 15 s, limits [STALL, TAKEOVER], tests [long];
-            earlier_pair: "a pair that the daemon of SIDEKICK_EARLIER_SKNODE has made is updated and given a store while its application runs",
-                FormedPair(None) => upgrade::earlier_pair,
-                15 s, limits [TAKEOVER], tests [];
             operator_sequences: "random faults and operator actions, with each tie-breaker and with none: one sequence, or as many as fit into --minutes",
                 FormedPair(None) => |arena| sequences::random(arena, sequences::STEP_COUNT),
                 40 s, limits [], tests [long "--minutes 5"];

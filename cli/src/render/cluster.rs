@@ -97,7 +97,6 @@ fn notices(reply: &ClusterStateReply) -> String {
 
 fn members(reply: &ClusterStateReply) -> String {
     let mut header = vec!["MEMBER", "ROLE", "STATE", "LAN", "ADDRESS", "HEARTBEAT"];
-    // The daemon of an earlier release tells no versions.
     let has_versions = reply.members.iter().any(|each| each.version.is_some());
     header.extend(has_versions.then_some("VERSION"));
     let mut rows = Vec::new();

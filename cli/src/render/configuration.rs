@@ -34,12 +34,9 @@ pub(crate) fn shown(name: &str, reply: &ConfigurationReply, package: &Package) -
     )
 }
 
-/// What `--restore` takes. The daemon of an earlier release does not count, and names the entry of its log.
+/// What `--restore` takes.
 fn label(version: &ConfigurationVersion) -> String {
-    match version.number {
-        0 => version.version.to_string(),
-        number => format!("v{number}"),
-    }
+    format!("v{}", version.number)
 }
 
 fn since(version: &ConfigurationVersion) -> String {

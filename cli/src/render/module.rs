@@ -50,7 +50,7 @@ fn or_none(names: &[String]) -> String {
     }
 }
 
-/// False for modules without a primary. An earlier daemon may not name the mode of a mirror.
+/// False for modules without a primary.
 fn has_roles(mode: &str) -> bool {
     !matches!(mode, "farm" | "light")
 }

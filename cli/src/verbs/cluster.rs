@@ -29,8 +29,6 @@ const LEAVE_MAX: Duration = Duration::from_secs(400);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The kind of refusal of `state` before a server has joined.
 const NO_CLUSTER: &str = "no_cluster";
-/// Daemons up to release 0.3 give that refusal no kind.
-const NO_CLUSTER_UP_TO_0_3: &str = "this server belongs to no cluster";
 
 pub(crate) async fn run(
     verb: &ClusterVerb,
@@ -88,9 +86,6 @@ async fn token(args: &Token, daemon: &DaemonClient, output: &Output) -> Result<u
         ..CreateTokenRequest::default()
     };
     let mut reply = answer(0, daemon.cluster().await?.create_token(request)).await?;
-    if restricted && !reply.is_restricted {
-        return Err(Failure::ignored("the restriction of the witness"));
-    }
     if args.dry_run {
         reply.plan.insert(0, text::good_until(&reply));
         return output.planned(&reply.plan);
@@ -147,11 +142,7 @@ pub(super) async fn membership(
     daemon: &DaemonClient,
 ) -> Result<Option<ClusterStateReply>, Failure> {
     match answer(0, daemon.cluster().await?.state(ClusterStateRequest {})).await {
-        Err(Failure::Refused { explained, .. })
-            if explained.kind == NO_CLUSTER || explained.why == NO_CLUSTER_UP_TO_0_3 =>
-        {
-            Ok(None)
-        }
+        Err(Failure::Refused { explained, .. }) if explained.kind == NO_CLUSTER => Ok(None),
         state => state.map(Some),
     }
 }
@@ -225,12 +216,7 @@ async fn accept(args: &Accept, daemon: &DaemonClient, output: &Output) -> Result
 
 async fn state(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
     let mut client = daemon.cluster().await?;
-    let asked = answer(0, client.state_with_versions(ClusterStateRequest {})).await;
-    let reply = match asked {
-        // The daemon of an earlier release lacks that call. Any other refusal comes again.
-        Err(Failure::Refused { .. }) => answer(0, client.state(ClusterStateRequest {})).await?,
-        asked => asked?,
-    };
+    let reply = answer(0, client.state_with_versions(ClusterStateRequest {})).await?;
     output.answer(|| json::cluster(&reply), || text::state(&reply))
 }
 

@@ -58,9 +58,6 @@ async fn certificate(
         author: author(),
     };
     let reply = answer(0, daemon.access().await?.certificate(request)).await?;
-    if !args.names.is_empty() && !reply.has_set_names() {
-        return Err(Failure::ignored("--names"));
-    }
     output.answer(
         || console::certificate_json(args.dry_run, &reply),
         || match reply.lines.as_slice() {

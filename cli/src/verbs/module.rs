@@ -11,13 +11,11 @@ use crate::failure::{DIFFERS, Failure, REFUSED};
 use crate::output::Output;
 use crate::package;
 use crate::render::{json, module as text, verification};
-use api::console::v1::DaemonLogRequest;
 use api::v1::{
     ChangeReply, DiscardDivergedRequest, DivergedRequest, ForceRequest, InstallRequest, LogRequest,
     ModuleListRequest, ModuleRequest, VerifyRequest,
 };
 use tokio_stream::StreamExt;
-use tonic::Code;
 
 /// A server may take this long to read, or to remove, the files that it set aside.
 const DIVERGED_WAIT_S: u64 = 60;
@@ -110,13 +108,13 @@ async fn list(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
 }
 
 async fn start(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = placed_request(args, daemon).await?;
+    let request = placed_request(args);
     let reply = answer(request.wait_s, daemon.module().await?.start(request)).await?;
     changed(&args.waited.change, &reply, output)
 }
 
 async fn stop(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let mut request = placed_request(args, daemon).await?;
+    let mut request = placed_request(args);
     // The state names a script that stops a module, also one that does not name itself.
     if let Ok(script) = std::env::var("SK_SCRIPT")
         && !request.from_script
@@ -128,13 +126,13 @@ async fn stop(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u
 }
 
 async fn restart(args: &Waited, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = waited_request(args, daemon).await?;
+    let request = waited_request(args);
     let reply = answer(request.wait_s, daemon.module().await?.restart(request)).await?;
     changed(&args.change, &reply, output)
 }
 
 async fn swap(args: &Swap, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = waited_request(&args.waited, daemon).await?;
+    let request = waited_request(&args.waited);
     let reply = match args.cancel {
         true => answer(0, daemon.protection().await?.cancel_move(request)).await?,
         false => super::switchover::run(request, daemon, output).await?,
@@ -155,7 +153,7 @@ async fn prim(args: &Prim, daemon: &DaemonClient, output: &Output) -> Result<u8,
     if args.force {
         return force(args, daemon, output).await;
     }
-    let request = placed_request(&args.placed, daemon).await?;
+    let request = placed_request(&args.placed);
     let reply = answer(request.wait_s, daemon.module().await?.prim(request)).await?;
     changed(&args.placed.waited.change, &reply, output)
 }
@@ -189,13 +187,13 @@ async fn force(args: &Prim, daemon: &DaemonClient, output: &Output) -> Result<u8
 }
 
 async fn second(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = placed_request(args, daemon).await?;
+    let request = placed_request(args);
     let reply = answer(request.wait_s, daemon.module().await?.second(request)).await?;
     changed(&args.waited.change, &reply, output)
 }
 
 async fn place(args: &Placed, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let request = placed_request(args, daemon).await?;
+    let request = placed_request(args);
     let reply = answer(request.wait_s, daemon.module().await?.place(request)).await?;
     changed(&args.waited.change, &reply, output)
 }
@@ -289,7 +287,7 @@ async fn verify(args: &Verify, daemon: &DaemonClient, output: &Output) -> Result
 async fn resync(args: &Resync, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
     let request = ModuleRequest {
         saves_differences: args.save,
-        ..waited_request(&args.waited, daemon).await?
+        ..waited_request(&args.waited)
     };
     let reply = answer(request.wait_s, daemon.module().await?.resync(request)).await?;
     changed(&args.waited.change, &reply, output)
@@ -308,49 +306,25 @@ fn request(change: &Change) -> ModuleRequest {
     }
 }
 
-async fn waited_request(waited: &Waited, daemon: &DaemonClient) -> Result<ModuleRequest, Failure> {
-    if waited.expect_epoch.is_some() {
-        require_epoch_check(daemon).await?;
-    }
-    Ok(ModuleRequest {
+fn waited_request(waited: &Waited) -> ModuleRequest {
+    ModuleRequest {
         wait_s: waited.wait,
         expected_epoch: waited.expect_epoch.unwrap_or(0),
         ..request(&waited.change)
-    })
-}
-
-/// A daemon without the service `Observer` ignores an expected epoch. The call that finds this out needs no disk and no majority.
-async fn require_epoch_check(daemon: &DaemonClient) -> Result<(), Failure> {
-    let mut observer = daemon.observer().await?;
-    match answer(0, observer.daemon_log(DaemonLogRequest::default())).await {
-        Err(Failure::Refused {
-            code: Code::Unimplemented,
-            mut explained,
-        }) => {
-            explained.what =
-                "nothing was done: the daemon does not support --expect-epoch".to_owned();
-            Err(Failure::Refused {
-                code: Code::FailedPrecondition,
-                explained,
-            })
-        }
-        // The verb itself explains any other refusal better.
-        Ok(_) | Err(Failure::Refused { .. }) => Ok(()),
-        Err(failure) => Err(failure),
     }
 }
 
 /// The daemon reads the server "*" as all servers of the module, and "" as the one that answers.
-async fn placed_request(placed: &Placed, daemon: &DaemonClient) -> Result<ModuleRequest, Failure> {
+fn placed_request(placed: &Placed) -> ModuleRequest {
     let server = if placed.all {
         "*"
     } else {
         placed.server.as_deref().unwrap_or_default()
     };
-    Ok(ModuleRequest {
+    ModuleRequest {
         server: server.to_owned(),
-        ..waited_request(&placed.waited, daemon).await?
-    })
+        ..waited_request(&placed.waited)
+    }
 }
 
 /// Prints the answer to a change, or to its dry run.

@@ -56,12 +56,6 @@ pub(crate) async fn protect(
     };
     let mut client = daemon.protection().await?;
     let planned = answer(WAIT_S, client.protect(request.clone())).await?;
-    if args.farm && !planned.is_farm {
-        return Err(Failure::ignored("--farm"));
-    }
-    if !args.compose.is_empty() && !planned.has_containers {
-        return Err(Failure::ignored("--compose"));
-    }
     let (module, plan) = (planned.module, planned.change.unwrap_or_default());
     if args.sure.dry_run {
         return output.module_change(&module, true, &plan);

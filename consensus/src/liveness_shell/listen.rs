@@ -35,7 +35,7 @@ impl HeartbeatService {
         if lan >= LANS_MAX {
             return Err(Status::invalid_argument(format!("there is no LAN {lan}")));
         }
-        let is_together = self.liveness.on_call(from, message.stance)?;
+        let is_together = self.liveness.on_call(from, message.stance);
         let stance = Some(self.liveness.stance());
         if !is_together {
             return Ok(HeartbeatAnswer {

@@ -1,7 +1,6 @@
 //! Puts the stance of this server into its calls, and checks that of the others (R21).
 
 use prost::Message as _;
-use tonic::Status;
 
 use super::Liveness;
 use crate::clock;
@@ -28,25 +27,10 @@ impl Liveness {
     }
 
     /// True when Raft and leases may answer this call.
-    ///
-    /// # Errors
-    /// `NOT_FOUND` for an earlier release after a takeover by hand. It cannot give up its log, but it ends its modules when it is told that
-    /// it was removed.
-    pub(crate) fn on_call(
-        &self,
-        from: ServerId,
-        theirs: Option<proto::Stance>,
-    ) -> Result<bool, Status> {
+    pub(crate) fn on_call(&self, from: ServerId, theirs: Option<proto::Stance>) -> bool {
         let (stance, has_log) = (read(theirs), self.log.has_entries());
-        let relation =
-            self.with_keeper(|keeper| keeper.on_call(from, &stance, has_log, clock::now()));
-        match (relation, theirs) {
-            (Relation::Together, _) => Ok(true),
-            (_, Some(_)) => Ok(false),
-            (_, None) => Err(Status::not_found(
-                "the other server has taken over manually, and this release cannot follow it",
-            )),
-        }
+        self.with_keeper(|keeper| keeper.on_call(from, &stance, has_log, clock::now()))
+            == Relation::Together
     }
 
     /// Takes the answer to a call that was sent at `sent`.

@@ -595,7 +595,7 @@ impl proposals_server::Proposals for ProposalService {
         if !self
             .proposer
             .liveness
-            .on_call(ServerId(request.from), request.stance)?
+            .on_call(ServerId(request.from), request.stance)
         {
             return answer(&Attempt::NotLeader);
         }

@@ -36,7 +36,7 @@ impl RaftService {
             from, to, stance, ..
         } = *request.get_ref();
         let from = self.guard.check(request.extensions(), from, to)?;
-        if !self.liveness.on_call(from, stance)? {
+        if !self.liveness.on_call(from, stance) {
             return Err(Status::unavailable(
                 "the logs of the two servers may have forked",
             ));

@@ -14,8 +14,6 @@ use super::{Epoch, Event, EventId, EventKind, FarmEvent, ModuleName, ServerId, W
 
 /// The kind of the note by which an operator stops a module that a refused start at boot has stopped already. Its field `server_id` says where.
 pub const STOP_CONFIRMED: &str = "stop_confirmed";
-/// The kind of the note that follows each installation of a mirror without files, and each end of its primary that was alone.
-pub(super) const EITHER_MAY_LEAD: &str = "either_may_lead";
 /// In a snapshot without facts, what led to this many of the oldest events may be missing.
 const EVENTS_WITHOUT_PAST: u64 = 100;
 
@@ -26,8 +24,6 @@ pub struct Facts {
     modules: BTreeMap<ModuleName, ModuleFacts>,
     /// For each member, the log index and the time in milliseconds at which it joined.
     pub joined: BTreeMap<ServerId, (u64, u64)>,
-    /// A mirror without files was installed at some time.
-    pub(super) had_mirror_without_files: bool,
     first_event: Option<EventId>,
 }
 
@@ -122,8 +118,6 @@ impl Facts {
     pub(super) fn add(&mut self, event: &Event) {
         let first = *self.first_event.get_or_insert(event.id);
         let has_past = event.id.0.saturating_sub(first.0) >= EVENTS_WITHOUT_PAST;
-        self.had_mirror_without_files |=
-            matches!(&event.kind, EventKind::Noted { kind, .. } if kind == EITHER_MAY_LEAD);
         match (&event.module, &event.kind) {
             (Some(module), EventKind::ModuleUninstalled) => _ = self.modules.remove(module),
             (Some(module), _) => self

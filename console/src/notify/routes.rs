@@ -117,17 +117,6 @@ async fn put_channel(
     }
     channel::complete(&mut channel, &app.root)
         .map_err(|error| Problem::invalid(WHAT, format!("{error:#}")))?;
-    // An earlier daemon would drop these fields without a word.
-    let is_newer = !channel.format.is_empty() || !channel.oauth.is_empty();
-    if is_newer
-        && !app
-            .setup
-            .now()
-            .supports(api::features::Feature::ChannelFormats)
-    {
-        let why = "the daemon of this server runs an earlier release, which supports neither formats nor OAuth2";
-        return Err(Problem::invalid(WHAT, why).next("systemctl restart sidekick"));
-    }
     let risk = webhook::risk(&channel);
     let mut outcome = change.edit(Edit::PutChannel(channel)).await?;
     match &mut outcome {

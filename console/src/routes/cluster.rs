@@ -8,7 +8,6 @@ use crate::extract::{JsonBody, flag};
 use crate::gate::JOIN_TOKEN_VALID_MAX_S;
 use crate::outcome::{Done, Outcome, option, skcli};
 use crate::problem::Problem;
-use api::plan::Plan;
 use api::v1::{CreateTokenRequest, DrainRequest, RemoveRequest, SetMemberRequest};
 use axum::extract::Path;
 use http::Uri;
@@ -71,10 +70,6 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
         ..CreateTokenRequest::default()
     });
     let reply = answer(change.app.daemon.cluster().create_token(request)).await?;
-    if restricted && !reply.is_restricted {
-        let why = "the daemon runs an earlier release, which cannot restrict a witness";
-        return Err(Problem::invalid(WHAT, why).next("systemctl restart sidekick"));
-    }
     if change.is_dry_run {
         let valid = body
             .valid_s
@@ -83,7 +78,7 @@ async fn invite(change: Change, JsonBody(body): JsonBody<Invitation>) -> Result<
         let mut command = [vec!["cluster", "token"], option("--valid", &valid)].concat();
         command.extend(witness.then_some("--witness"));
         command.extend((witness && !restricted).then_some("--trusted"));
-        let plan = Plan::received(reply.typed, &reply.plan);
+        let plan = reply.typed.unwrap_or_default();
         return Ok(Outcome::of_lines(plan, true, &command));
     }
     let address = member(&overview.answered_by).and_then(|me| me.addresses.first());

@@ -106,7 +106,7 @@ async fn install(change: Change, uri: Uri, upload: Upload) -> Result<Outcome, Pr
     });
     let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.module().install(request)).await?;
     let mut lines = if change.is_dry_run {
-        Plan::received(reply.typed, &reply.plan)
+        reply.typed.unwrap_or_default()
     } else {
         Plan::from_iter([format!("module {module} is installed")])
     };

@@ -124,7 +124,7 @@ async fn test_tiebreaker(change: Change) -> Result<Outcome, Problem> {
     let reply = answer_within(CHANGE_DEADLINE, cluster.test_tiebreaker(request)).await?;
     if dry_run {
         let command = ["cluster", "tiebreaker", "test"];
-        let plan = Plan::received(reply.typed, &reply.plan);
+        let plan = reply.typed.unwrap_or_default();
         return Ok(Outcome::of_lines(plan, true, &command));
     }
     let servers = reply.found.unwrap_or_default().servers;

@@ -11,7 +11,7 @@ use crate::outcome::{Outcome, option};
 use crate::problem::{Problem, cut};
 use crate::session::Session;
 use api::console::v1::{PasswordRequest, caller::Who};
-use api::plan::{Line, Plan};
+use api::plan::Line;
 use api::v1::{ChangeReply, InitRequest, JoinRequest, LeaseProfile};
 use axum::Json;
 use axum::extract::State;
@@ -160,7 +160,7 @@ async fn init(
     });
     let reply = answer_within(CHANGE_DEADLINE, app.daemon.cluster().init(request)).await;
     let reply = reply.inspect_err(|problem| visitor.note(problem))?;
-    let mut lines = Plan::received(reply.typed, &reply.plan);
+    let mut lines = reply.typed.unwrap_or_default();
     if !dry_run {
         app.setup.refresh().await;
         lines.push(format!("this server is {server} of cluster {}", body.name));
@@ -219,7 +219,7 @@ async fn join(
     });
     let reply = answer_within(CHANGE_DEADLINE, app.daemon.cluster().join(request)).await;
     let reply = reply.inspect_err(|problem| visitor.note(problem))?;
-    let mut lines = Plan::received(reply.typed, &reply.plan);
+    let mut lines = reply.typed.unwrap_or_default();
     if !dry_run {
         app.setup.refresh().await;
         lines.push(format!(

@@ -486,6 +486,11 @@ impl Kind {
         Kind::ALL.iter().copied().find(|kind| kind.name() == name)
     }
 
+    /// Whether [the previous release](crate::release::PREVIOUS) lacks it.
+    pub fn is_new(self) -> bool {
+        matches!(self, Kind::SettingsHeld | Kind::WitnessTrusted)
+    }
+
     /// The id of the alert of this kind about `subject`.
     pub fn id(self, subject: &str) -> String {
         format!("{}:{subject}", self.name())

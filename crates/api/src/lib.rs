@@ -3,10 +3,9 @@
 //! The messages are generated from `proto/`. [`rights`] says who may make which call.
 
 pub mod alerts;
-pub mod features;
 pub mod health;
 pub mod plan;
-mod released;
+pub mod release;
 pub mod rights;
 
 /// Administration, version 1.

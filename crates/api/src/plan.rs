@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use crate::v1::ChangeReply;
 pub use crate::v1::{Plan, PlanLine as Line, PlanLineKind as Kind};
-use crate::{released, v1::ChangeReply};
 
 impl Line {
     /// A line of any kind.
@@ -77,11 +77,6 @@ pub fn simple(step: impl Into<String>, risk: impl Into<String>) -> Plan {
 }
 
 impl Plan {
-    /// The plan of a reply. A daemon before 0.3 sends only the `printed` lines.
-    pub fn received(typed: Option<Plan>, printed: &[String]) -> Plan {
-        typed.unwrap_or_else(|| released::plan(printed))
-    }
-
     /// Appends a line. A risk replaces the statement that there is none, whichever comes first.
     pub fn push(&mut self, line: impl Into<Line>) {
         let line = line.into();
@@ -123,7 +118,7 @@ impl IntoIterator for Plan {
 }
 
 impl ChangeReply {
-    /// A reply with the plan in both forms, because clients before 0.3 read only the printed one.
+    /// A reply with the plan in both forms: typed and as printed.
     pub fn new(lines: impl IntoIterator<Item: Into<Line>>, epoch: u64) -> ChangeReply {
         let plan = Plan::from_iter(lines);
         ChangeReply {
@@ -138,9 +133,9 @@ impl ChangeReply {
         ChangeReply::new(Plan::default(), epoch)
     }
 
-    /// Its lines, from a daemon of any release.
+    /// Its lines.
     pub fn into_plan(self) -> Plan {
-        Plan::received(self.typed, &self.lines)
+        self.typed.unwrap_or_default()
     }
 
     /// The same reply with further lines.

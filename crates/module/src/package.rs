@@ -148,15 +148,6 @@ impl Package {
         })
     }
 
-    /// The path of the first script that runs only after its conversion from UTF-16.
-    #[must_use]
-    pub fn utf16_script(&self) -> Option<&str> {
-        let mut converted = self.entries.iter().filter(|entry| entry.is_made_runnable());
-        let found =
-            converted.find(|entry| entry.content().and_then(entry::utf16_text).is_some())?;
-        Some(&found.name)
-    }
-
     /// All files, in order: their names and contents.
     pub fn files(&self) -> impl Iterator<Item = (&str, &[u8])> {
         let files = self.entries.iter();

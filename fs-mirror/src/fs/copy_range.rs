@@ -118,9 +118,7 @@ impl<C: Completion> Fs<C> {
         // The content of a file without a name may still be on its way.
         let is_there = self.role().shipping.is_peer_equal(session) && !source.is_gone();
         match source.binding.file_in(session) {
-            Some(source) if is_there && self.role().shipping.is_peer_current(session) => {
-                Ok(Some((source, target)))
-            }
+            Some(source) if is_there => Ok(Some((source, target))),
             Some(_) | None => Err(Errno::OPNOTSUPP),
         }
     }

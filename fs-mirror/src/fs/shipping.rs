@@ -68,11 +68,6 @@ pub trait Shipping<C: Completion>: Send + Sync + 'static {
     /// unbound object ships nothing because the resync has yet to list it.
     fn binds_on_use(&self) -> bool;
 
-    /// True when `session` runs and its peer knows the changes of version 3 of the stream.
-    fn is_peer_current(&self, _session: u64) -> bool {
-        false
-    }
-
     /// True when `session` runs and has no content left to compare.
     fn is_peer_equal(&self, _session: u64) -> bool {
         false

@@ -11,7 +11,7 @@ use crate::stream::change::Change;
 const PARKED_MAX: usize = 20_000;
 
 impl<C: Completion> Fs<C> {
-    /// The peer of this session understands `Unbind`.
+    /// Call it when a session has begun.
     pub(crate) fn allow_unbinding(&self, session: u64) {
         if !self.needs_whole_listing.load(Ordering::Acquire) {
             self.unbinding_session.store(session, Ordering::Release);

@@ -25,20 +25,13 @@ impl<C: Completion> Fs<C> {
     /// `open(2)` with `O_TMPFILE`; the name of `new` is not used. The reference to the file counts as one lookup.
     ///
     /// # Errors
-    /// As the system call; EOPNOTSUPP while the secondary runs the first release.
+    /// As the system call.
     pub fn create_unnamed(
         &self,
         new: NewObject<'_>,
         flags: u32,
     ) -> Result<Changed<(KernelAttributes, HandleId)>, Errno> {
         self.admit_growth(0)?;
-        let session = self.role().shipping.session();
-        if session != 0
-            && !self.role().shipping.is_peer_current(session)
-            && session == self.role().shipping.session()
-        {
-            return Err(Errno::OPNOTSUPP);
-        }
         let (parent, descriptors) = (self.inode(new.parent)?, self.inodes.descriptors());
         let seat = descriptors.seat()?;
         set_umask(new.umask)?;
@@ -93,7 +86,7 @@ impl<C: Completion> Fs<C> {
         let _namespace = self.lock_namespace();
         let place = self.place_of_name(parent, name, false)?;
         let Some(place) = place.filter(|place| {
-            self.role().shipping.is_peer_current(place.session) && !self.is_bound(inode)
+            self.role().shipping.session() == place.session && !self.is_bound(inode)
         }) else {
             return Ok(None);
         };

@@ -23,7 +23,6 @@ use crate::journal::{CheckpointId, Generation, STANDSTILL_PAUSE, Snapshot};
 use crate::primary::dialogue::Dialogue;
 use crate::primary::replicator::Replicator;
 use crate::primary::resync::clearing::Clearing;
-use crate::stream::link::LinkHandle;
 use crate::stream::notice::{RENAMES_IN_NOTICE_MAX, ToSecondary};
 
 /// Linux writes changed pages back after the same time, so a checkpoint adds little to the work of the disk.
@@ -37,7 +36,6 @@ pub(super) struct Journaling<C: Completion> {
     pub(super) fs: Arc<Fs<C>>,
     pub(super) replicator: Arc<Replicator<C>>,
     pub(super) dialogue: Arc<Dialogue>,
-    pub(super) link: LinkHandle,
     pub(super) session: u64,
     /// The thread of the newest resume point.
     pub(super) resume_point: Mutex<Option<JoinHandle<()>>>,
@@ -57,7 +55,7 @@ impl<C: Completion> Journaling<C> {
         if let Some(theirs) = &theirs {
             self.mark_offline_names(theirs)?;
         }
-        if self.replicator.is_peer_full() && self.replicator.has_notices(self.session) {
+        if self.replicator.is_peer_full() {
             self.make_room(theirs.as_deref())?;
         }
         if let Some(theirs) = theirs {
@@ -151,9 +149,7 @@ impl<C: Completion> Journaling<C> {
                 true => Ok(ToSecondary::Supersedes),
                 false => self.copy.origin().map(ToSecondary::Origin),
             });
-        if let Ok(notice) = notice
-            && self.link.has_proofs()
-        {
+        if let Ok(notice) = notice {
             self.replicator.notify(self.session, &notice);
         }
     }
@@ -161,7 +157,7 @@ impl<C: Completion> Journaling<C> {
     /// The secondary follows them before it answers with its marks, which then cover what it has moved.
     fn send_renames(&self) {
         // A rename would hide the change time by which the secondary knows what to save.
-        if !self.link.has_renames() || self.copy.custody.is_by_hand() {
+        if self.copy.custody.is_by_hand() {
             return;
         }
         let exists = |path: &[u8]| {
@@ -189,9 +185,6 @@ impl<C: Completion> Journaling<C> {
     /// Makes checkpoints from now on, because the copies are in sync. Nobody waits for the thread, whose disk may hang.
     pub(super) fn start_checkpoints(self: Arc<Self>, is_due: bool) {
         self.copy.journal.renames.lock().clear();
-        if !self.replicator.has_notices(self.session) {
-            return;
-        }
         let is_due = self
             .dialogue
             .pause(Duration::ZERO)

@@ -288,22 +288,17 @@ impl<C: Completion> Replicator<C> {
         }
     }
 
-    /// True when this session runs, and its peer understands notices.
-    pub(crate) fn has_notices(&self, session: u64) -> bool {
-        self.with_notices(session).is_some()
-    }
-
-    /// Sends a notice after everything that was shipped. False unless [`Replicator::has_notices`].
+    /// Sends a notice after everything that was shipped. False unless this session runs.
     pub(crate) fn notify(&self, session: u64, notice: &ToSecondary) -> bool {
-        self.with_notices(session)
+        self.session_numbered(session)
             .inspect(|running| running.outbox.notify(notice))
             .is_some()
     }
 
-    fn with_notices(&self, session: u64) -> Option<Arc<Session>> {
+    fn session_numbered(&self, session: u64) -> Option<Arc<Session>> {
         self.shared
             .running()
-            .filter(|running| running.id == session && running.has_notices)
+            .filter(|running| running.id == session)
     }
 
     /// Figures of the running session, or of the last one.

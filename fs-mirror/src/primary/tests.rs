@@ -45,10 +45,6 @@ struct Pair {
     theirs: TestCopy,
     session: u64,
     acknowledges_on_receipt: bool,
-    /// The secondary speaks version 2 of the stream only.
-    is_peer_old: bool,
-    /// The newest version that it speaks otherwise, if not that of this build.
-    peer_version: Option<u64>,
 }
 
 impl Pair {
@@ -83,8 +79,6 @@ impl Pair {
             theirs,
             session: 0,
             acknowledges_on_receipt: false,
-            is_peer_old: false,
-            peer_version: None,
         }
     }
 
@@ -107,12 +101,7 @@ impl Pair {
         // Persisted here, so that the time for it does not count against the answer of a living secondary.
         self.theirs.copy.persist_epoch(Epoch(1)).unwrap();
         self.session += 1;
-        let (dialled, mut accepted) = links();
-        if self.is_peer_old {
-            accepted.version = 0;
-        } else if let Some(version) = self.peer_version {
-            accepted.version = version;
-        }
+        let (dialled, accepted) = links();
         let mut hello = hello(1, self.session);
         hello.start = if in_sync {
             Start::Identical

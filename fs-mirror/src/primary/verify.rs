@@ -37,9 +37,6 @@ pub enum VerifyError {
     /// No session runs, or it has ended.
     #[error("the stream to the secondary was closed")]
     SessionOver,
-    /// The secondary speaks version 2 of the stream.
-    #[error("the secondary runs an earlier release, which cannot verify: update it first")]
-    OldPeer,
     /// The answer does not fit the question.
     #[error("the secondary could not respond; its log shows why")]
     BadAnswer,
@@ -116,15 +113,11 @@ impl Primary {
     /// Prepares a verification. The resync of the session must be over.
     ///
     /// # Errors
-    /// `SessionOver` or `OldPeer`.
+    /// `SessionOver`.
     pub fn verifier(&self) -> Result<Verifier, VerifyError> {
         let session = self.replicator.session();
-        let has_notices = self.replicator.has_notices(session);
-        if session == 0 || session != self.replicator.session() {
+        if session == 0 {
             return Err(VerifyError::SessionOver);
-        }
-        if !has_notices {
-            return Err(VerifyError::OldPeer);
         }
         Ok(Verifier {
             copy: Arc::clone(&self.copy),

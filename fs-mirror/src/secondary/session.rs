@@ -206,7 +206,6 @@ pub struct SessionFigures {
 /// A running session. Dropping it finishes it.
 #[derive(Debug)]
 pub struct ApplySession {
-    has_notices: bool,
     id: u64,
     shared: Arc<SessionState>,
     counters: Arc<Counters>,
@@ -258,11 +257,9 @@ impl ApplySession {
         link.send_message(hello.epoch, &Message::HelloReply(HelloReply::Accepted))?;
 
         let counters = Arc::new(Counters::default());
-        let has_notices = link.has_notices();
-        let unmarked = match options.diverged_since {
-            Some(_) => Some("this copy diverged in a forced promotion"),
-            None => (!has_notices).then_some("the primary runs a release without journals"),
-        };
+        let unmarked = options
+            .diverged_since
+            .map(|_| "this copy diverged in a forced promotion");
         let (sender, receiver) = link.split();
         let on_receipt = options.on_receipt.clone();
         let files = Files {
@@ -275,7 +272,6 @@ impl ApplySession {
         };
         let shared = Arc::new(SessionState::new(sender, hello.epoch, files, on_receipt));
         let mut session = ApplySession {
-            has_notices,
             id: hello.session,
             shared,
             counters,
@@ -348,9 +344,7 @@ impl ApplySession {
 
     /// Waits for a checkpoint, for so long at most.
     pub fn ask_for_checkpoint(&self, patience: Duration) {
-        if self.has_notices {
-            self.shared.ask_for_checkpoint(patience);
-        }
+        self.shared.ask_for_checkpoint(patience);
     }
 
     /// Ends it without waiting.

@@ -14,7 +14,6 @@ mod tests;
 use std::io::{self, BufRead, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -95,8 +94,6 @@ pub enum Received {
 pub struct Link {
     sender: LinkSender,
     receiver: LinkReceiver,
-    /// The newest version that both ends speak, once they have greeted.
-    pub(crate) version: u64,
 }
 
 /// The half that writes.
@@ -164,7 +161,6 @@ impl Link {
         });
         let shared = Arc::new(LinkState::new(wire.clone()));
         Ok(Link {
-            version: wire::WIRE_VERSION_NEWEST,
             sender: LinkSender {
                 shared: shared.clone(),
                 wire: wire.clone(),
@@ -226,13 +222,16 @@ impl Link {
             Ok(hello) => return Ok(hello),
             Err(error) => error,
         };
-        if let LinkError::Wire(WireError::OutOfRange {
-            field: "protocol version",
-            ..
-        }) = error
+        if let LinkError::Wire(
+            WireError::EarlierRelease
+            | WireError::OutOfRange {
+                field: "protocol version",
+                ..
+            },
+        ) = error
         {
             let reason = RefusalReason::Version {
-                supported: wire::WIRE_VERSION,
+                supported: wire::STREAM_VERSION,
             };
             self.send_message(
                 Epoch(0),
@@ -278,18 +277,8 @@ impl Link {
         message: &Message<'_>,
     ) -> Result<(), LinkError> {
         let mut frame = Vec::new();
-        wire::encode(&mut frame, epoch, self.version, message);
+        wire::encode(&mut frame, epoch, wire::STREAM_VERSION.into(), message);
         self.sender.write(&frame)
-    }
-
-    /// True when the peer keeps a journal and understands notices.
-    pub(crate) fn has_notices(&self) -> bool {
-        self.version > u64::from(wire::WIRE_VERSION)
-    }
-
-    /// True when the peer understands the notice `Expect`.
-    pub(crate) fn has_expectations(&self) -> bool {
-        self.version >= 4
     }
 
     /// A handle to end the link from another thread.
@@ -302,7 +291,6 @@ impl Link {
         self.receiver.received = self.receiver.plain.len() as u64;
         let shared = &self.receiver.shared;
         shared.inbox.lock().received = self.receiver.received;
-        shared.version.store(self.version, Ordering::Release);
         (self.sender, self.receiver)
     }
 
@@ -320,8 +308,10 @@ impl Link {
         loop {
             if let Some(length) = wire::whole_frame_length(self.receiver.buffered())? {
                 let frame = wire::decode(&self.receiver.buffered()[..length])?;
-                self.version = self.version.min(frame.seq);
                 let accepted = accept(frame.message)?;
+                if frame.seq < wire::STREAM_VERSION.into() {
+                    return Err(WireError::EarlierRelease.into());
+                }
                 self.receiver.advance(length);
                 return Ok(accepted);
             }

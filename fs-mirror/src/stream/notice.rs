@@ -27,16 +27,16 @@ pub(crate) enum ToSecondary {
     Probes(Vec<Probe>),
     /// The same at this point of the order: after every change before it, and before every later one.
     ProbeInOrder(Probe),
-    /// Comes before a `Bind` or an `Entry`. The secondary refuses it unless it has the object. Since version 4.
+    /// Comes before a `Bind` or an `Entry`. The secondary refuses it unless it has the object.
     Expect(Expected),
-    /// Comes before `AskMarks`: some renames that the secondary has missed, which it may follow. Since version 5.
+    /// Comes before `AskMarks`: some renames that the secondary has missed, which it may follow.
     Renames(Vec<Hint>),
-    /// A checkpoint during a resync. The journal of the primary has marks for all that is still to be compared. Since version 6.
+    /// A checkpoint during a resync. The journal of the primary has marks for all that is still to be compared.
     ResumePoint(CheckpointId),
     /// Precedes the first change of a resync: every change of the primary's copy has passed the mount since both were equal. Without
-    /// it, the secondary saves all that it replaces (R24). Since version 7.
+    /// it, the secondary saves all that it replaces (R24).
     Supersedes,
-    /// Sent in its place: the time since which that is true, by the clock of the primary. Since version 7.
+    /// Sent in its place: the time since which that is true, by the clock of the primary.
     Origin(i64),
 }
 

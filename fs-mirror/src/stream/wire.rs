@@ -16,13 +16,10 @@ use self::cursor::Cursor;
 use crate::Epoch;
 use crate::stream::change::{Change, FileId};
 
-/// Version of the frame format that every release speaks, and that a greeting names.
+/// Version of the frame format, which a greeting names.
 pub const WIRE_VERSION: u16 = 2;
-/// The newest version that this build speaks: 3 adds `Notice`, `Absent`, `Unbind`, `CopyRange` and `CreateUnnamed`, 4 the
-/// notice `Expect`, 5 the notice `Renames`, 6 the notice `ResumePoint` and the mark `Names`, and 7 the notices `Supersedes` and `Origin`.
-/// It travels as the `seq` of a greeting and of its answer, where a peer of version 2 sends
-/// zero and reads nothing.
-pub const WIRE_VERSION_NEWEST: u64 = 7;
+/// Version of the messages. It travels as the `seq` of a greeting and of its answer, and a peer with a lower one is refused.
+pub const STREAM_VERSION: u16 = 7;
 /// Bytes of file content in one frame.
 pub const DATA_BYTES_MAX: usize = 1 << 20;
 /// Bytes of one frame's payload: the data and its description.
@@ -87,6 +84,9 @@ pub enum WireError {
     /// The first frame of a link does not begin with our magic number.
     #[error("peer does not speak the mirror protocol")]
     Magic,
+    /// The peer greets or answers with a lower [`STREAM_VERSION`].
+    #[error("the other server runs a release before 0.4; install 0.4 there first")]
+    EarlierRelease,
     /// Bytes that must be text are not UTF-8.
     #[error("{field} is not UTF-8")]
     Text {

@@ -26,10 +26,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use self::documents::Writing;
-pub(super) use self::documents::{
-    console_certificate_until, failing_channels, has_newer_channels, note_on_module,
-};
-pub(super) use self::logins::has_newer_logins;
+pub(super) use self::documents::{console_certificate_until, failing_channels, note_on_module};
 use super::rpc::refusal::Refusal;
 use crate::core::access::links::Links;
 use crate::core::access::{notifications, people, second_factor};
@@ -113,7 +110,11 @@ async fn edit(writing: &Writing<'_>, edit: Edit) -> Result<ChangeReply, Refusal>
             writing.tried(|all, context| people::put_openid(all, openid, context))
         }
         Edit::RemoveDirectory(name) => writing.tried(|all, _| people::remove_directory(all, &name)),
-        Edit::PutChannel(channel) => return writing.put_channel(channel).await,
+        Edit::PutChannel(channel) => {
+            return writing
+                .change(|all, context| notifications::put_channel(all, channel, context))
+                .await;
+        }
         Edit::RemoveChannel(name) => {
             return writing
                 .change(|all, _| notifications::remove_channel(all, &name))
@@ -220,9 +221,6 @@ impl Access for AccessService {
         let change = asked
             .edit
             .ok_or_else(|| Refusal::invalid(WHAT, "this version does not support the change"))?;
-        if let Edit::PutOpenid(openid) = &change {
-            self.0.check_fresh_login(WHAT, openid).await?;
-        }
         let writing = self.0.writing(WHAT, &asked.author, asked.dry_run).await?;
         Ok(Response::new(edit(&writing, change).await?))
     }

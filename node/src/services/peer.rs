@@ -4,7 +4,6 @@ use consensus::state::command::{AddMember, ReplaceMember, SetCertificate};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use api::features::Feature;
 use api::peer::v1::peer_server::{Peer, PeerServer};
 use api::peer::v1::{
     AskTiebreakerRequest, CheckModuleReply, CheckModuleRequest, ControlRequest, EnrolReply,
@@ -12,6 +11,7 @@ use api::peer::v1::{
     RecallReply, RecallRequest, RejoinPermit, RejoinRequest, RelayReply, RelayRequest, RenewReply,
     RenewRequest, ReportRequest, TiebreakerReport, UsageReply, UsageRequest,
 };
+use api::release::{self, PREVIOUS};
 use api::v1::{
     ChangeReply, DiscardDivergedRequest, DivergedRequest, DivergedServer, ServerModuleReply,
 };
@@ -33,7 +33,6 @@ use super::rpc::lookup::{
     require_outline,
 };
 use super::rpc::refusal::{Refusal, chain, not_proposed};
-use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance, restricted_witness};
 use crate::core::cluster::tiebreaker::partner;
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -144,18 +143,15 @@ impl PeerService {
         };
         let token = self.require_token(WHAT, &hashes).await?;
         let is_restricted = token == restricted;
-        if is_restricted && !request.supports(Feature::RestrictedWitness) {
-            return Err(preflight::too_old(
-                WHAT,
-                "the new member",
-                "be a restricted witness",
-            ));
-        }
-        if is_restricted {
-            super::cluster::token::require_signatures(&self.member, WHAT).await?;
+        if request.is_too_old() {
+            let why = format!(
+                "the new member runs a release before {PREVIOUS}, and a cluster upgrades one release at a time"
+            );
+            return Err(Refusal::not_now(WHAT, why).next(format!(
+                "install release {PREVIOUS} or this one there, then join again"
+            )));
         }
         let name: MemberName = parse(WHAT, "server name", &request.server)?;
-        require_features(&self.member, WHAT, request).await?;
         let addresses = request
             .addresses
             .iter()
@@ -343,76 +339,6 @@ async fn commit(
         .await
         .map(|_| ())
         .map_err(|error| not_proposed(what, &error))
-}
-
-/// Refuses a joining server that could not follow the log, would drop a setting, or could not read a module.
-async fn require_features(
-    member: &Arc<Member>,
-    what: &str,
-    request: &EnrolRequest,
-) -> Result<(), Refusal> {
-    const NEXT: &str = "install the new release there, then join again";
-    if request.supports_all() {
-        return Ok(());
-    }
-    let state = member.state();
-    let in_use = [
-        (
-            Feature::Farms,
-            "a farm or light module",
-            state.farms.were_used,
-        ),
-        (
-            Feature::Documents,
-            "settings such as users of the console",
-            !state.documents.is_empty(),
-        ),
-        (
-            Feature::ChannelFormats,
-            "a channel with a format or OAuth2",
-            super::access::has_newer_channels(member, &state),
-        ),
-        (
-            Feature::Logins,
-            "a second factor, fresh_login or additional names in its certificate",
-            !request.witness && super::access::has_newer_logins(member, &state),
-        ),
-        (
-            Feature::MirrorsWithoutFiles,
-            "a mirror without <rfs>",
-            state.knows_mirror_without_files(),
-        ),
-        (
-            Feature::Directories,
-            "a change of directories or a nested directory",
-            Maintenance::of(&state).needs_directories_feature,
-        ),
-        (
-            Feature::RestrictedWitness,
-            "a restricted witness",
-            restricted_witness(&state).is_some(),
-        ),
-    ];
-    for (feature, name, is_used) in in_use {
-        if is_used && !request.supports(feature) {
-            let why = format!(
-                "this cluster has used {name}, which the release of the new member does not support"
-            );
-            return Err(Refusal::not_now(what, why).next(NEXT));
-        }
-    }
-    if request.witness {
-        return Ok(());
-    }
-    for module in Vec::from_iter(state.outlines()) {
-        // A package that was lost with its servers must not prevent their replacement.
-        if let Ok(package) = config::read_package(member, what, &module.package).await {
-            let supports = |feature| request.supports(feature);
-            preflight::require_words(what, &request.server, &package, supports)
-                .map_err(|it| it.also(&format!("see module {}", module.name)).next(NEXT))?;
-        }
-    }
-    Ok(())
 }
 
 fn nobody() -> Refusal {
@@ -645,7 +571,7 @@ impl Peer for PeerService {
             notices,
             has_files: super::module::setup::planned::here(&self.member, WHAT, &request).await?,
             hosts: module::hosts::text(&hosts),
-            ..CheckModuleReply::of_this_release()
+            features: release::features(),
         }))
     }
 

@@ -198,7 +198,12 @@ fn hello(
         start,
     };
     let mut frame = Vec::new();
-    wire::encode(&mut frame, epoch, 0, &Message::Hello(hello));
+    wire::encode(
+        &mut frame,
+        epoch,
+        wire::STREAM_VERSION.into(),
+        &Message::Hello(hello),
+    );
     Ok(frame)
 }
 

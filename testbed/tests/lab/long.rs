@@ -57,33 +57,21 @@ mod scenarios {
         run(scenario("arm64_witness", "--repeat 2").env("SIDEKICK_ARM64_SKNODE", sknode));
     }
 
-    fn beside(release: &str, name: &str, options: &str) {
-        let earlier = built(&format!("earlier/{release}/sknode"));
+    fn beside(name: &str, options: &str) {
+        let earlier = built("earlier/a4883356/sknode");
         run(scenario(name, options).env("SIDEKICK_EARLIER_SKNODE", earlier));
     }
 
     #[test]
     #[ignore = "needs a lab"]
     fn release_earlier_release() {
-        beside("d4d353eb", "earlier_release", "");
+        beside("earlier_release", "");
     }
 
     #[test]
     #[ignore = "needs a lab"]
     fn release_earlier_split() {
-        beside("d4d353eb", "earlier_split", "--repeat 2");
-    }
-
-    #[test]
-    #[ignore = "needs a lab"]
-    fn release_earlier_pair() {
-        beside("0a1e0b1", "earlier_pair", "");
-    }
-
-    #[test]
-    #[ignore = "needs a lab"]
-    fn release_earlier_release_without_newer_words() {
-        beside("0a1e0b1", "earlier_release", "");
+        beside("earlier_split", "--repeat 2");
     }
 }
 

@@ -140,15 +140,8 @@ pub(super) async fn backup_of(
     if state.mode != "mirror" {
         return Ok(None);
     }
-    match answer(0, daemon.maintenance().await?.show_backup(request)).await {
-        Ok(view) => Ok(Backup::of(&view)),
-        // Releases before 0.3 have no backups.
-        Err(Failure::Refused {
-            code: tonic::Code::Unimplemented,
-            ..
-        }) => Ok(None),
-        Err(failure) => Err(failure),
-    }
+    let view = answer(0, daemon.maintenance().await?.show_backup(request)).await?;
+    Ok(Backup::of(&view))
 }
 
 pub(super) async fn package_in_force(

@@ -78,12 +78,6 @@ impl Run<'_> {
         };
         let mut client = self.daemon.protection().await?;
         let mut reply = answer(WAIT_S, client.protect(request(true, String::new()))).await?;
-        if wanted.farm && !reply.is_farm {
-            return Err(Failure::ignored("farm"));
-        }
-        if !wanted.compose.is_empty() && !reply.has_containers {
-            return Err(Failure::ignored("compose"));
-        }
         if !dry_run {
             // Nobody is asked, so the output keeps what was found and what is not protected.
             for line in reply

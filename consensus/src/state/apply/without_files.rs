@@ -8,16 +8,8 @@ use std::collections::BTreeSet;
 use super::super::{ClusterState, MirrorRecord, ModuleName, Note, ServerId, Wanted};
 use super::documents::noted;
 use super::{EntryContext, RoleChange};
-use crate::state::facts::EITHER_MAY_LEAD;
 
 impl ClusterState {
-    /// True when the cluster has a mirror without files, or its history tells of one. Earlier releases cannot follow such a log.
-    #[must_use]
-    pub fn knows_mirror_without_files(&self) -> bool {
-        self.facts.had_mirror_without_files
-            || self.modules.values().any(|record| !record.has_files())
-    }
-
     /// Brings the in-sync set of each such mirror up to date, at the end of an entry.
     pub(super) fn settle_without_files(&mut self, entry: EntryContext<'_>) {
         let records = self.modules.values().filter(|record| !record.has_files());
@@ -45,7 +37,7 @@ impl ClusterState {
             Some((primary, peer)) => self.note_on_standby(primary, peer, in_sync.contains(&peer)),
             None => {
                 let text = "nothing is replicated: either server may become primary once it is up and started";
-                Note::new(EITHER_MAY_LEAD, &[], text.to_owned())
+                Note::new("either_may_lead", &[], text.to_owned())
             }
         };
         let causes = self.events.iter().rev();
@@ -120,16 +112,5 @@ mod tests {
         assert_eq!(roles(&script), (Some(1), vec![1, 2]));
         script.must("want db s2 started");
         assert_eq!(roles(&script), (Some(2), vec![2]));
-    }
-
-    #[test]
-    fn a_mirror_without_files_is_remembered_after_its_removal() {
-        let mut script = Script::new();
-        script.set_up("cluster s1 s2 w3");
-        script.set_up("module web s1 s2");
-        assert!(!script.state.knows_mirror_without_files());
-        script.set_up("module db s1 s2 dirs=");
-        script.must("uninstall db");
-        assert!(script.state.knows_mirror_without_files());
     }
 }

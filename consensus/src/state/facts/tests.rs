@@ -85,6 +85,8 @@ fn the_sample_opens() {
     let facts: Facts = serde_json::from_str(sample).unwrap();
     assert_eq!(
         serde_json::to_string(&facts).unwrap(),
-        sample.replace([' ', '\n'], "")
+        sample
+            .replace([' ', '\n'], "")
+            .replace(r#""had_mirror_without_files":true,"#, "")
     );
 }

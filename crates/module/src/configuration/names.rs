@@ -19,7 +19,7 @@ pub enum NameUse {
     Server,
     /// A host that a checker tries at all its addresses.
     Target,
-    /// Exactly one address. Earlier releases refuse a name there.
+    /// Exactly one address.
     Address,
 }
 
@@ -39,14 +39,6 @@ impl Names {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.used.is_empty()
-    }
-
-    /// The first name that an earlier release cannot read.
-    #[must_use]
-    pub fn of_an_address(&self) -> Option<&str> {
-        let mut used = self.used.iter();
-        let (name, _) = used.find(|(_, usage)| **usage == NameUse::Address)?;
-        Some(name.as_str())
     }
 
     /// `text` with the names in the place of their stand-ins.
@@ -133,7 +125,6 @@ mod tests {
     #[test]
     fn a_file_with_names_is_checked_without_their_addresses() {
         let (read, _) = Configuration::read(TEXT).unwrap();
-        assert_eq!(read.names.of_an_address(), Some("shop"));
         assert_eq!(read.names.used.len(), 3);
         assert_eq!(read.names.shown(read.addresses()[0].to_string()), "shop");
     }

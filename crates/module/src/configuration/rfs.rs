@@ -133,15 +133,6 @@ impl Replication {
         })
     }
 
-    /// A word in use that the releases up to `0a1e0b1` cannot read.
-    pub fn newer_word(&self) -> Option<&'static str> {
-        let semisync = (self.ack == AckMode::Semisync).then_some("async=\"semisync\"");
-        semisync.or(self
-            .tuning
-            .queues_changes
-            .then_some("cache=\"writebehind\""))
-    }
-
     pub(super) fn read(
         element: &Element,
         reading: &mut Reading,

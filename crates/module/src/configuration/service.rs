@@ -71,8 +71,6 @@ pub struct Service {
     pub restarts_within: Duration,
     /// `retry`: beyond that limit the application is still restarted, and the module stays started.
     pub retries: bool,
-    /// That attribute is written, which release 0.3 cannot read.
-    pub has_retry: bool,
     /// `drillat`: when a mirror runs a drill.
     pub drill_at: Option<Schedule>,
 }
@@ -135,7 +133,6 @@ impl Service {
             restarts_max,
             restarts_within,
             retries,
-            has_retry: reading.value(element, "retry")?.is_some(),
         };
         Ok((mode, service))
     }

@@ -503,7 +503,4 @@ fn regression_a_script_in_utf16_is_examined_as_it_will_run() {
     ];
     let package = Package::read(&Package::pack_files(&files.into()).unwrap()).unwrap();
     assert_eq!(package.declared("needs"), ["psql"]);
-    assert_eq!(package.utf16_script(), Some("bin/start_prim"));
-    let utf8 = archive(&[("bin/check", options(), b"#!/bin/sh\r\n")]);
-    assert_eq!(Package::read(&utf8).unwrap().utf16_script(), None);
 }

@@ -48,11 +48,6 @@ pub fn put_channel(
     Ok(noted("channel", &name, done))
 }
 
-/// True for a channel whose fields a server of release 0a1e0b1 would drop.
-pub fn is_newer(channel: &Channel) -> bool {
-    !channel.format.is_empty() || !channel.oauth.is_empty()
-}
-
 /// The settings that decide who gets the secrets of a channel.
 fn place(channel: &Channel) -> Vec<&String> {
     if channel.kind == "mail" {

@@ -19,10 +19,10 @@ pub struct Backups {
     is_complete: bool,
 }
 
-/// A copy of the schedules. 0.3 drops those of uninstalled modules, and the fields that it does not know, whenever it records a backup.
+/// The copy of the schedules that 0.4 has stored, because 0.3 dropped parts of them. It is only read.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Schedules {
+struct Schedules {
     modules: BTreeMap<u64, Scheduled>,
 }
 
@@ -33,16 +33,6 @@ impl JsonDocument for Schedules {
 }
 
 impl Backups {
-    pub fn schedules(&self) -> Schedules {
-        let all = self
-            .modules
-            .iter()
-            .filter_map(|(key, it)| Some((*key, it.scheduled.clone()?)));
-        Schedules {
-            modules: all.collect(),
-        }
-    }
-
     fn restore(&mut self, copy: Schedules) {
         for (installation, kept) in copy.modules {
             // A schedule that an operator has removed leaves its entry.

@@ -35,13 +35,10 @@ pub struct Maintenance {
     pub servers: BTreeMap<u64, ServerWindow>,
     /// Modules that a daemon has stopped to change their directories. If it dies, another one starts them.
     pub restarts: BTreeMap<u64, DaemonRun>,
-    /// The log may have entries that need `Feature::Directories`, so no earlier release may join.
-    pub needs_directories_feature: bool,
-    /// Package updates that have not reached the data. Each server restores its own entries, which a release before 0.4 drops.
+    /// Package updates that have not reached the data.
     pub updates: Vec<PendingUpdate>,
     /// By server and module. They let a standby finish its update after the loss of the primary.
     pub conversions: BTreeMap<u64, BTreeMap<String, Conversions>>,
-    /// A release before 0.4 drops these, and an interrupted command must then be repeated.
     pub operations: BTreeMap<ModuleName, super::operation::Operation>,
     /// By installation.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

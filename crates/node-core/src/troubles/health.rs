@@ -12,7 +12,7 @@ use api::alerts::{Kind, fill};
 use api::console::v1::EvidenceView;
 use api::health::{Condition, State};
 use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult, ServiceProbes, SettingsAudit};
-use consensus::state::{MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
+use consensus::state::{MemberKind, MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
 use protect::databases::REDIS_REMEDY;
 
 use super::probes::network::port_list;
@@ -86,24 +86,11 @@ impl<'a> Assessment<'a> {
                 .is_some_and(|it| it.takes_clients && it.application_failure.is_none())
     }
 
-    /// Adds a result of `server`. A failure raises `kind` about `subject`.
-    fn add(
-        &mut self,
-        server: ServerId,
-        result: Option<&ProbeResult>,
-        kind: Kind,
-        subject: ServerId,
-    ) {
+    /// Adds a result. A failure raises `kind` about `subject`.
+    fn add(&mut self, result: Option<&ProbeResult>, kind: Kind, subject: ServerId) {
         let Some(condition) = kind.condition() else {
             return;
         };
-        if self.probes(server).is_none() {
-            let detail = format!(
-                "{} runs an earlier release",
-                self.input.state.name_of(server)
-            );
-            return self.set(condition, State::NotChecked, &detail);
-        }
         let Some(result) = result else {
             return self.set(
                 condition,
@@ -174,7 +161,7 @@ impl<'a> Assessment<'a> {
         }
         for server in serving {
             let result = self.probes(server).and_then(|it| it.application.as_ref());
-            self.add(server, result, Kind::Unresponsive, server);
+            self.add(result, Kind::Unresponsive, server);
         }
     }
 
@@ -182,7 +169,7 @@ impl<'a> Assessment<'a> {
     fn farm_ports(&mut self) {
         for server in Vec::from_iter(self.record.hosts().filter(|it| self.serves(*it))) {
             if let Some(service) = self.probes(server).and_then(|it| it.service.as_ref()) {
-                self.add(server, service.listening.as_ref(), Kind::PortClosed, server);
+                self.add(service.listening.as_ref(), Kind::PortClosed, server);
             }
         }
     }
@@ -205,18 +192,8 @@ impl<'a> Assessment<'a> {
         if service.is_cut_off {
             self.raise(Kind::CutOff, Some(primary), &[]);
         } else if self.responds(primary) {
-            self.add(
-                primary,
-                service.clients.as_ref(),
-                Kind::ClientsBlocked,
-                primary,
-            );
-            self.add(
-                primary,
-                service.listening.as_ref(),
-                Kind::PortClosed,
-                primary,
-            );
+            self.add(service.clients.as_ref(), Kind::ClientsBlocked, primary);
+            self.add(service.listening.as_ref(), Kind::PortClosed, primary);
         } else {
             self.set(
                 Condition::Clients,
@@ -237,12 +214,7 @@ impl<'a> Assessment<'a> {
             .peer_of(primary)
             .filter(|it| mirror.in_sync.contains(it))
         {
-            self.add(
-                primary,
-                service.standby_ports.as_ref(),
-                Kind::PortTaken,
-                standby,
-            );
+            self.add(service.standby_ports.as_ref(), Kind::PortTaken, standby);
             if !service.blocked_on_standby.is_empty() {
                 self.raise(
                     Kind::StandbyBlocked,
@@ -291,7 +263,7 @@ impl<'a> Assessment<'a> {
 
     fn coverage(&mut self, primary: ServerId, service: &ServiceProbes) {
         let (module, before) = (&self.record.name, self.found.troubles.len());
-        self.add(primary, service.files.as_ref(), Kind::DataOutside, primary);
+        self.add(service.files.as_ref(), Kind::DataOutside, primary);
         if let Some(raised) = self
             .found
             .troubles
@@ -312,7 +284,7 @@ impl<'a> Assessment<'a> {
     /// `data_outside` has already named the options in `advised`.
     fn settings(&mut self, primary: ServerId, audit: &SettingsAudit, advised: &[String]) {
         if let Some(result) = &audit.incomplete {
-            self.add(primary, Some(result), Kind::PathsUnprotected, primary);
+            self.add(Some(result), Kind::PathsUnprotected, primary);
         }
         if let Some(names) =
             listed(audit.unprotected.clone()).filter(|_| audit.additions != advised)
@@ -383,7 +355,7 @@ impl<'a> Assessment<'a> {
             _ if is_scheduled => self.set(Condition::Standby, State::NotChecked, &detail),
             Sign::Ready => {
                 let disk = self.probes(standby).and_then(|it| it.disk.as_ref());
-                self.add(standby, disk, Kind::StandbyUnwritable, standby);
+                self.add(disk, Kind::StandbyUnwritable, standby);
             }
             Sign::UnderWay => self.set(Condition::Standby, State::Pending, &detail),
             Sign::Off | Sign::Unknown | Sign::AtRisk | Sign::Down => {
@@ -595,67 +567,18 @@ impl<'a> Assessment<'a> {
     }
 }
 
-/// Keeps the alerts that an earlier release lacks from opening while a server runs it: its console would announce their end again and again.
+/// Keeps the alerts that the previous release lacks from opening while a server runs it: its console would announce their end again and again.
 pub(super) fn hold_back_new_alerts(input: &HealthInput<'_>, found: &mut Findings) {
-    use Kind::*;
-    const WARNINGS_OF_0_4: [Kind; 29] = [
-        BackupOrphaned,
-        BackupOutdated,
-        ChannelFailed,
-        ContainerFailed,
-        ContainerUnprotected,
-        DataInMemory,
-        EngineUnfit,
-        FilesReplaced,
-        GuestHalted,
-        GuestJobInterrupted,
-        GuestTransient,
-        GuestUnprotected,
-        HostUnfit,
-        HostNameLost,
-        LeftBehind,
-        LoginsDiffer,
-        MountInside,
-        NeedsMirror,
-        PathsUnprotected,
-        RenewalUnreliable,
-        RolloutStopped,
-        ScriptFailed,
-        SettingsReverted,
-        StandbyBlocked,
-        StandbyFailed,
-        Unmatched,
-        Unpolled,
-        UpdateIncomplete,
-        UpdatesFail,
-    ];
-    let servers = input
-        .state
-        .members
-        .values()
-        .filter(|it| it.kind == consensus::state::MemberKind::Server);
-    if servers
-        .filter_map(|it| input.live(it.id))
-        .any(|it| it.member.version.starts_with("0.3."))
-    {
-        for finding in found
-            .troubles
-            .iter_mut()
-            .filter(|it| WARNINGS_OF_0_4.contains(&it.kind))
-        {
-            finding.delay_ms = u64::MAX;
-        }
-    }
-    let mut live = input.state.members.keys().filter_map(|id| input.live(*id));
-    if !live.any(|it| it.modules.values().any(|module| module.probes.is_none())) {
-        return;
-    }
+    let members = input.state.members.values();
+    let mut servers = members.filter(|member| member.kind == MemberKind::Server);
+    let is_mixed = servers.any(|server| {
+        let release = input
+            .live(server.id)
+            .and_then(|last| last.member.version.rsplit_once('.'));
+        release.is_some_and(|(release, _)| release == api::release::PREVIOUS)
+    });
     for finding in &mut found.troubles {
-        if matches!(
-            finding.kind,
-            Unresponsive | CutOff | CopiesDiffer | StandbyUnwritable | EvidenceMissing
-        ) || (ClientsBlocked..=ProxyOnServer).contains(&finding.kind)
-        {
+        if is_mixed && finding.kind.is_new() {
             finding.delay_ms = u64::MAX;
         }
     }

@@ -443,7 +443,7 @@ impl Module<'_> {
             .unfinished_move(&self.record.name)
             .and_then(moved);
         let shown = host.last.and_then(|report| report.shown.as_ref());
-        if !host.is_started || shown.is_some_and(|shown| shown.is_stopping()) {
+        if !host.is_started || shown.is_some_and(|shown| shown.stops()) {
             Kind::Stopping
         } else if self
             .mirror

@@ -50,15 +50,7 @@ pub(super) fn judge(input: &HealthInput<'_>, is_check: bool, found: &mut Finding
         findings.extend(of_module(input, &record, is_check));
     }
     let accepted = acceptances(input.state);
-    let is_mixed = input.state.members.values().any(|member| {
-        let reported = input.live(member.id);
-        member.kind == MemberKind::Server && reported.is_some_and(|it| it.clock_ahead_ms.is_none())
-    });
     for finding in &mut findings {
-        // The console of an earlier release would tell each open finding as over, again and again.
-        if is_mixed {
-            finding.delay_ms = u64::MAX;
-        }
         offer_acceptance(input.state, &accepted, &mut finding.trouble);
     }
     found.troubles.extend(findings);
@@ -238,7 +230,7 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
             None if is_check && input.live(*host).is_some() => {
                 let why = match whole {
                     Some(_) => "its package or its directory is not open there",
-                    None => "it runs an earlier release, or did not respond in time",
+                    None => "it did not respond in time",
                 };
                 findings.push(unchecked(module, name, why));
             }

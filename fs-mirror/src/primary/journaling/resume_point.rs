@@ -11,12 +11,10 @@ use crate::stream::notice::ToSecondary;
 
 impl<C: Completion> Journaling<C> {
     pub(in crate::primary) fn can_begin_resume_point(&self) -> bool {
-        self.link.has_version_6()
-            && self
-                .resume_point
-                .lock()
-                .as_ref()
-                .is_none_or(JoinHandle::is_finished)
+        self.resume_point
+            .lock()
+            .as_ref()
+            .is_none_or(JoinHandle::is_finished)
             && !self.has_refused.load(Ordering::Acquire)
             && self.copy.is_fit_for_resume_point()
     }

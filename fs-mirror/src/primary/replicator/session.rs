@@ -28,8 +28,6 @@ const FIRST_LOOK: Duration = Duration::from_millis(400);
 /// The running session.
 pub(super) struct Session {
     pub(super) id: u64,
-    pub(super) has_notices: bool,
-    pub(super) has_expectations: bool,
     pub(super) outbox: Outbox,
     pub(super) listener: Arc<dyn ResyncListener>,
     /// Epoch of the greeting: the secondary answers in no older one.
@@ -53,12 +51,9 @@ impl Session {
         hello: &Hello,
         listener: Arc<dyn ResyncListener>,
     ) -> (Session, LinkReceiver) {
-        let (has_notices, has_expectations) = (link.has_notices(), link.has_expectations());
         let (sender, receiver) = link.split();
         let session = Session {
             id: hello.session,
-            has_notices,
-            has_expectations,
             link: sender.handle(),
             outbox: Outbox::new(sender, hello.epoch),
             listener,

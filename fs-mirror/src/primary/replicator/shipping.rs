@@ -22,10 +22,6 @@ impl<C: Completion> Shipping<C> for Replicator<C> {
         self.shared.binds_on_use.load(Ordering::Acquire)
     }
 
-    fn is_peer_current(&self, session: u64) -> bool {
-        self.has_notices(session)
-    }
-
     fn is_peer_equal(&self, session: u64) -> bool {
         self.shared.state.lock().core.is_in_sync(session)
     }
@@ -65,8 +61,7 @@ impl<C: Completion> Shipping<C> for Replicator<C> {
     }
 
     fn expect(&self, session: u64, expected: Expected) {
-        let running = self.with_notices(session);
-        if let Some(running) = running.filter(|running| running.has_expectations) {
+        if let Some(running) = self.session_numbered(session) {
             running.outbox.append_notice(&ToSecondary::Expect(expected));
         }
     }

@@ -182,19 +182,6 @@ fn a_file_that_was_changed_below_a_stopped_module_is_found() {
 
 #[test]
 #[ignore = "needs root and FUSE"]
-fn a_peer_without_a_journal_is_compared_as_a_whole() {
-    let mut pair = Pair::in_sync(TREE);
-    for (is_peer_old, is_from_journals) in [(true, false), (false, false), (false, true)] {
-        pair.stop_secondary();
-        pair.sh("echo more >> d/e/f1");
-        pair.is_peer_old = is_peer_old;
-        assert_eq!(pair.come_back().is_from_journals, is_from_journals);
-        pair.assert_equal();
-    }
-}
-
-#[test]
-#[ignore = "needs root and FUSE"]
 fn a_checkpoint_does_not_show_in_the_times_of_the_directory() {
     let pair = Pair::in_sync("true");
     let changed = || {

@@ -81,17 +81,6 @@ fn random_offline_changes_end_with_equal_copies() {
     assert!(from_journals >= seeds() * 2, "{from_journals}");
 }
 
-#[test]
-#[ignore = "needs root and FUSE"]
-fn an_earlier_primary_compares_everything_after_an_offline_change_of_names() {
-    let mut pair = Pair::in_sync(FILL);
-    pair.stop_secondary();
-    by_hand(&pair.theirs, "rm d/f");
-    pair.peer_version = Some(5);
-    assert!(!pair.come_back().is_from_journals);
-    pair.finish_equal();
-}
-
 /// Method: a write through a descriptor, which passes below the cover, shows when the search runs.
 #[test]
 #[ignore = "needs root and FUSE"]

@@ -120,19 +120,15 @@ impl Pair {
 
 #[test]
 #[ignore = "needs root and FUSE"]
-fn a_copy_sends_its_bytes_only_to_the_first_release() {
-    for is_peer_old in [false, true] {
-        let mut pair = pair(
-            CacheMode::WriteThrough,
-            "seq 1300000 >file; touch -d @5 file",
-        );
-        pair.is_peer_old = is_peer_old;
-        pair.attach(true);
-        pair.copy_file();
-        assert_eq!(pair.primary().stats().bytes_sent > 10_000, is_peer_old);
-        assert_eq!(pair.open_unnamed().is_err(), is_peer_old);
-        pair.finish_equal();
-    }
+fn a_copy_sends_no_content() {
+    let mut pair = pair(
+        CacheMode::WriteThrough,
+        "seq 1300000 >file; touch -d @5 file",
+    );
+    pair.attach(true);
+    pair.copy_file();
+    assert!(pair.primary().stats().bytes_sent <= 10_000);
+    pair.finish_equal();
 }
 
 #[test]

@@ -110,18 +110,6 @@ fn a_resync_that_is_cut_after_the_renames_goes_on_in_either_direction() {
     }
 }
 
-#[test]
-#[ignore = "needs root and FUSE"]
-fn a_peer_of_version_4_hears_of_no_rename() {
-    let mut pair = alone();
-    pair.sh("mv file f");
-    pair.peer_version = Some(4);
-    let progress = pair.come_back();
-    assert!(progress.is_from_journals);
-    assert_eq!(progress.bytes_sent, MIB);
-    pair.finish_equal();
-}
-
 /// The move would give the file a new change time, and it would not be set aside.
 #[test]
 #[ignore = "needs root and FUSE"]

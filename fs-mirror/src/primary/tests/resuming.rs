@@ -135,19 +135,6 @@ fn hard_links_are_neither_separated_nor_overwritten() {
 
 #[test]
 #[ignore = "needs root and FUSE"]
-fn an_earlier_release_gets_no_resume_point() {
-    let mut pair = Pair::of(TestCopy::in_memory(), TestCopy::in_memory(), false, FILES);
-    pair.peer_version = Some(5);
-    pair.limit(Some(1 << 20));
-    pair.attach(false);
-    eventually("content is sent", || {
-        pair.primary().progress().bytes_sent > 500_000
-    });
-    assert_eq!(pair.theirs.copy.journal.checkpoints(), []);
-}
-
-#[test]
-#[ignore = "needs root and FUSE"]
 fn random_interruptions_under_load_end_with_equal_copies() {
     for seed in 0..seeds() {
         println!("seed {seed}");

@@ -145,7 +145,7 @@ fn changes_under_way_are_no_differences() {
 
 #[test]
 #[ignore = "needs root and FUSE"]
-fn a_lost_or_old_peer_gives_no_result() {
+fn a_lost_peer_gives_no_result() {
     let mut pair = mirrored("true");
     let begun = pair.primary().verifier().unwrap();
     pair.stop_secondary();
@@ -153,7 +153,4 @@ fn a_lost_or_old_peer_gives_no_result() {
         begun.run(&Verification::default(), false),
         Err(VerifyError::SessionOver)
     );
-    pair.is_peer_old = true;
-    pair.follow();
-    assert_eq!(pair.primary().verifier().err(), Some(VerifyError::OldPeer));
 }

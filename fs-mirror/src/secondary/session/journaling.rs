@@ -15,7 +15,7 @@ use super::renaming;
 use crate::Copy;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::inner_mounts;
-use crate::copy::offline::{CHANGED_BY_HAND, OfflineChanges};
+use crate::copy::offline::OfflineChanges;
 use crate::journal::marks::{Mark, Part};
 use crate::journal::renames::{Hint, RENAMES_MAX};
 use crate::journal::{CheckpointId, Generation};
@@ -138,10 +138,6 @@ impl SessionState {
         let Some(mut marks) = copy.journal.marks().map(|marks| marks.list()) else {
             return Ok(None);
         };
-        // Earlier releases do not know this mark.
-        if !self.link.has_version_6() && marks.iter().any(|mark| mark.part == Part::Names) {
-            return copy.journal.give_up(CHANGED_BY_HAND).map(|()| None);
-        }
         marks.retain(|mark| !matches!(mark.part, Part::Inode(_)));
         for some in marks.chunks(MARKS_IN_NOTICE_MAX) {
             self.outbox.notify(&ToPrimary::Marks(some.to_vec()));

@@ -404,7 +404,7 @@ impl Object {
 
     pub(crate) fn set_xattr(&self, name: &[u8], value: &[u8]) -> Result<(), ApplyError> {
         if name == OWN_ATTRIBUTE {
-            // A primary of the first release ships the attribute of its own copy, if a later release ran there before.
+            // It identifies one copy, so that of the primary must never replace it.
             return Ok(());
         }
         let path = self.proc_path()?;

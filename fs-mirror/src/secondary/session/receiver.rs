@@ -268,10 +268,8 @@ impl Receiver {
         *shared.keeper.lock() = tree.keeper().cloned();
         let namespace = Namespace::new(tree);
         Ok(Receiver {
-            // A diverged copy saves everything anyway. An earlier release sends no proof, but asks the node to save the files.
-            awaits_proof: options.is_resync
-                && options.diverged_since.is_none()
-                && shared.link.has_proofs(),
+            // A diverged copy saves everything anyway.
+            awaits_proof: options.is_resync && options.diverged_since.is_none(),
             shared,
             receiver,
             namespace,

@@ -27,8 +27,6 @@ pub(crate) struct LinkState {
     is_closing: AtomicBool,
     /// Bytes that the peer has confirmed.
     confirmed: AtomicU64,
-    /// The version that both ends speak; zero until the greeting is over.
-    pub(super) version: AtomicU64,
 }
 
 /// The number of bytes that have arrived, and the connection that brings more.
@@ -61,7 +59,6 @@ impl LinkState {
             is_moving: AtomicBool::new(false),
             is_closing: AtomicBool::new(false),
             confirmed: AtomicU64::new(0),
-            version: AtomicU64::new(0),
         }
     }
 
@@ -114,21 +111,6 @@ impl LinkState {
 }
 
 impl LinkHandle {
-    /// True when the greeting is over, and the peer understands the notice `Renames`.
-    pub(crate) fn has_renames(&self) -> bool {
-        self.0.version.load(Ordering::Acquire) >= 5
-    }
-
-    /// The same for the notice `ResumePoint` and the mark `Names`.
-    pub(crate) fn has_version_6(&self) -> bool {
-        self.0.version.load(Ordering::Acquire) >= 6
-    }
-
-    /// The same for the notice `Supersedes`.
-    pub(crate) fn has_proofs(&self) -> bool {
-        self.0.version.load(Ordering::Acquire) >= 7
-    }
-
     /// First half of a move: receives nothing any more over the connection in use, and returns the number of bytes that
     /// have arrived.
     /// [`LinkHandle::resume`] or [`LinkHandle::close`] must follow.

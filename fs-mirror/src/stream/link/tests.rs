@@ -279,3 +279,32 @@ fn a_link_that_is_moved_loses_and_repeats_nothing() {
         }
     });
 }
+
+/// Release 0.3 sends stream version 6, in a greeting and in its answer.
+#[test]
+fn an_earlier_release_is_refused_on_both_sides() {
+    let as_0_3 = |link: &mut Link, message: &Message<'_>| {
+        let mut frame = Vec::new();
+        wire::encode(&mut frame, Epoch(1), 6, message);
+        link.sender.write(&frame).unwrap();
+    };
+    let (mut client, mut server) = links();
+    let accepting = std::thread::spawn(move || server.read_hello(PATIENCE));
+    client.establish(PATIENCE).unwrap();
+    as_0_3(&mut client, &Message::Hello(hello(1, 1)));
+    let error = accepting.join().unwrap().unwrap_err();
+    assert!(matches!(error, LinkError::Wire(WireError::EarlierRelease)));
+    let reply = client.read_message(PATIENCE, |message| match message {
+        Message::HelloReply(reply) => Ok(reply),
+        other => Err(other.unexpected()),
+    });
+    let reason = RefusalReason::Version { supported: 7 };
+    assert_eq!(reply.unwrap(), HelloReply::Refused { reason });
+
+    let (mut client, mut server) = links();
+    let dialling = std::thread::spawn(move || client.greet(&hello(1, 1), PATIENCE));
+    server.read_hello(PATIENCE).unwrap();
+    as_0_3(&mut server, &Message::HelloReply(HelloReply::Accepted));
+    let error = dialling.join().unwrap().unwrap_err();
+    assert!(matches!(error, LinkError::Wire(WireError::EarlierRelease)));
+}

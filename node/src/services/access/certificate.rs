@@ -113,10 +113,6 @@ impl Console {
             Refusal::invalid(NOT_REPLACED, why.to_string())
                 .next("skcli console certificate --names ha.example.com,192.0.2.7")
         })?;
-        if !further_names.is_empty() {
-            self.require_known(NOT_REPLACED, "additional name in the certificate")
-                .await?;
-        }
         let writing = self
             .writing(NOT_REPLACED, &asked.author, asked.dry_run)
             .await?;

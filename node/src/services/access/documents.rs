@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use api::console::v1::{Channel, KeptCertificate, Notifications, Outbox, People};
-use api::features::Feature;
+use api::console::v1::{KeptCertificate, Notifications, Outbox, People};
 use api::v1::ChangeReply;
 use consensus::state::command::{NoteOnModule, WriteDocument};
 use consensus::state::{
@@ -12,10 +11,9 @@ use consensus::state::{
 use prost::Message;
 
 use super::Console;
-use crate::core::access::{Context, EditError, notifications};
+use crate::core::access::{Context, EditError};
 use crate::member::{Member, unix_ms};
 use crate::security::ServerSecret;
-use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{CHANGE_DEADLINE, newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -86,9 +84,7 @@ impl Console {
         self.refuse_witness(what)?;
         let member = require_member(&self.daemon, what)?;
         // This waits outside of the turn, because without a majority each caller waits until the deadline.
-        if newest_state(&member, what).await?.documents.is_empty() {
-            check_releases(&member, what, "console setting", Feature::Documents).await?;
-        }
+        newest_state(&member, what).await?;
         let _turn = self.turn.lock().await;
         Ok(Writing {
             state: member.state(),
@@ -131,20 +127,6 @@ impl Writing<'_> {
     ) -> Result<ChangeReply, Refusal> {
         let (content, note) = self.tried(edit)?;
         self.write(&content, Some(note)).await
-    }
-
-    /// A server of an earlier release would post JSON where a format is due, and drop the format with its next change.
-    pub(super) async fn put_channel(&self, channel: Channel) -> Result<ChangeReply, Refusal> {
-        let is_first =
-            notifications::is_newer(&channel) && !has_newer_channels(&self.member, &self.state);
-        let (all, note) = self.tried::<Notifications>(|all, context| {
-            notifications::put_channel(all, channel, context)
-        })?;
-        if is_first {
-            let novelty = "channel with a format or OAuth2";
-            check_releases(&self.member, self.what, novelty, Feature::ChannelFormats).await?;
-        }
-        self.write(&all, Some(note)).await
     }
 
     pub(super) async fn write<T: Content>(
@@ -218,12 +200,6 @@ pub(super) fn open<T: Content>(member: &Member, document: Option<&Document>) -> 
             ),
         )
     })
-}
-
-/// True when a channel has fields that a server of release 0a1e0b1 would drop.
-pub(in crate::services) fn has_newer_channels(member: &Member, state: &ClusterState) -> bool {
-    open::<Notifications>(member, state.documents.get(Notifications::NAME))
-        .is_ok_and(|all| all.channels.iter().any(notifications::is_newer))
 }
 
 /// The notification channels whose last delivery has failed.

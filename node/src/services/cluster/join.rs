@@ -190,7 +190,7 @@ async fn enter(daemon: &Arc<Daemon>, request: Request<JoinRequest>) -> Result<Jo
             "{} responds, belongs to the cluster of the token, and confirms that the token is unused",
             request.address
         )]);
-        plan.extend(Plan::received(reply.typed, &reply.plan));
+        plan.extend(reply.typed.unwrap_or_default());
         plan.extend((!is_addition).then(|| Line::step("this server gets the accounts and configuration files of its protected applications; its own files are saved")));
         plan.extend(doubts.iter().map(Line::risk));
         return Ok(JoinReply {
@@ -326,7 +326,7 @@ async fn ask_in(
         .as_ref()
         .err()
         .map(|it| Explained::decode(it.details()));
-    if matches!(refusal, Some(Ok(it)) if it.stable_kind() == api::KIND_TOKEN_FOR_WITNESS) {
+    if matches!(refusal, Some(Ok(it)) if it.kind == api::KIND_TOKEN_FOR_WITNESS) {
         if is_from_console {
             // The console would end before it could tell the result.
             let why = "this token lets in a witness, and a witness has no console";

@@ -3,14 +3,12 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use api::features::Feature;
 use consensus::state::Command;
 use consensus::state::command::WriteDocument;
 use module::hosts::{self, Endpoint};
 
 use crate::core::troubles::{MEMBER_NAMES, member_names};
 use crate::member::Member;
-use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::arguments::address_of_member;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_state;
@@ -69,10 +67,6 @@ impl Resolved {
         }
         if names == before {
             return Ok(());
-        }
-        if state.documents.is_empty() {
-            let novelty = "name for the address of a member";
-            check_releases(member, WHAT, novelty, Feature::Documents).await?;
         }
         let present = state.documents.get(MEMBER_NAMES);
         let write = WriteDocument {

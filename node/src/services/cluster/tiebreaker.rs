@@ -22,12 +22,11 @@ use consensus::state::{ClusterState, ServerId};
 use tiebreaker::Settings;
 use tokio::time::timeout;
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use crate::core::cluster::tiebreaker::{partner, view};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::setup::preflight::too_old;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::{Refusal, chain};
 
@@ -157,10 +156,7 @@ async fn ask(
         .await
         .map_err(|why| Refusal::unavailable(what, why).next("skcli cluster status"))?;
     let answer = in_time(client.ask_tiebreaker(request.clone())).await;
-    answer.map_err(|status| match status.code() {
-        Code::Unimplemented => too_old(what, &name, "use a tie-breaker"),
-        _ => Refusal::passed_on(what, &name, &status),
-    })
+    answer.map_err(|status| Refusal::passed_on(what, &name, &status))
 }
 
 /// A pair has no third member that could pass a call on.

@@ -7,17 +7,12 @@ use api::v1::{CreateTokenReply, CreateTokenRequest};
 use consensus::state::Command;
 use consensus::state::command::CreateToken;
 
-use crate::core::cluster::maintenance::restricted_witness;
 use crate::daemon::Daemon;
-use crate::member::Member;
 use crate::member::unix_ms;
 use crate::security::JoinToken;
-use crate::services::module::setup::preflight::{ask_release, too_old};
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::{Refusal, chain};
-use api::features::Feature;
-use consensus::state::MemberKind;
 
 /// How long a token is valid when the caller does not say.
 const TOKEN_VALID_FOR: Duration = Duration::from_secs(15 * 60);
@@ -45,12 +40,6 @@ pub(super) async fn create(
             WHAT,
             "a token is valid for at most 24 hours",
         ));
-    }
-    if request.restricted {
-        let signed = require_signatures(&member, WHAT).await;
-        signed.map_err(|refusal| {
-            refusal.also("a witness that is secured like a server can join with --trusted instead")
-        })?;
     }
     let token = JoinToken::generate(member.identity.ca_fingerprint)
         .map_err(|error| Refusal::failed(WHAT, chain(error)))?;
@@ -80,26 +69,4 @@ pub(super) async fn create(
         plan: change.lines().printed(),
         typed: Some(change.lines()),
     })
-}
-
-/// Every server must sign its entries. That is known once a restricted witness has joined, so it can be replaced while a server is down.
-pub(in crate::services) async fn require_signatures(
-    member: &Arc<Member>,
-    what: &str,
-) -> Result<(), Refusal> {
-    let state = member.state();
-    if restricted_witness(&state).is_some() {
-        return Ok(());
-    }
-    for other in state.members.values() {
-        if other.kind == MemberKind::Server
-            && other.id != member.id()
-            && !ask_release(member, what, other.id)
-                .await?
-                .supports(Feature::RestrictedWitness)
-        {
-            return Err(too_old(what, other.name.as_str(), "restrict a witness"));
-        }
-    }
-    Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, DrainRequest};
 use consensus::state::command::SetDrained;
-use consensus::state::{ClusterState, Command, FarmRecord, Rejection, ServerId};
+use consensus::state::{ClusterState, Command, FarmRecord, ServerId};
 
 use super::risks::farm_risks;
 use crate::daemon::Daemon;
@@ -23,13 +23,6 @@ pub(super) async fn drain(daemon: &Daemon, request: &DrainRequest) -> Result<Cha
         "" => member.id(),
         name => member_named(&state, WHAT, name)?,
     };
-    // Without a farm there may be members of an earlier release. Even a refused entry would end their part in the log.
-    if let Some(server) = state.who(server).filter(|_| !state.farms.were_used) {
-        return Err(Refusal::not_now(
-            WHAT,
-            Rejection::NoFarm { server }.to_string(),
-        ));
-    }
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run).awaited();
     change
         .make(Command::SetDrained(SetDrained {

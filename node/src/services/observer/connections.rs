@@ -128,9 +128,7 @@ async fn send(member: &Member, standby: ServerId, message: ClientConnections) ->
     let reply = ReporterClient::new(channel)
         .record_connections(message)
         .await;
-    reply
-        .err()
-        .is_none_or(|status| status.code() == tonic::Code::Unimplemented)
+    reply.is_ok()
 }
 
 /// Keeps the lists for the addresses of which `caller` is the primary. The size of a message is limited.

@@ -5,15 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use api::peer::v1::peer_client::PeerClient;
 use api::peer::v1::reporter_client::ReporterClient;
-use api::peer::v1::{ClockRequest, MemberReport, ModuleReport, ReportRequest, WatchReportsRequest};
-use api::v1::{ModuleState, Quality};
+use api::peer::v1::{ClockRequest, WatchReportsRequest};
 use consensus::state::{ClusterState, MODULES_MAX, ServerId};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Code;
 use tonic::transport::Channel;
 
 use super::{dial, own};
@@ -26,8 +23,6 @@ use crate::services::rpc::arguments::millis;
 const WAITING_MAX: usize = 64;
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 const DIAL_AGAIN: Duration = Duration::from_millis(500);
-/// For a member of the first release.
-const ASK_EVERY: Duration = Duration::from_secs(1);
 const READ_CLOCK_EVERY: Duration = Duration::from_secs(10);
 
 type Word = (ServerId, Arc<Reported>);
@@ -144,16 +139,9 @@ impl Follower {
 
     async fn listen(&mut self) -> anyhow::Result<std::convert::Infallible> {
         let channel = dial(&self.member, self.server).await?;
-        let mut client = ReporterClient::new(channel.clone());
-        let mut stream = loop {
-            match timeout(SILENCE_MAX, client.watch_reports(WatchReportsRequest {})).await? {
-                Err(status) if status.code() == Code::Unimplemented => {
-                    timeout(SILENCE_MAX, self.ask_first_release(channel.clone())).await??;
-                    sleep(ASK_EVERY).await;
-                }
-                answer => break answer?.into_inner(),
-            }
-        };
+        let mut client = ReporterClient::new(channel);
+        let watched = timeout(SILENCE_MAX, client.watch_reports(WatchReportsRequest {}));
+        let mut stream = watched.await??.into_inner();
         let (mut modules, mut survey, mut clock_at) = (BTreeMap::new(), None, Instant::now());
         loop {
             if Instant::now() >= clock_at {
@@ -183,39 +171,9 @@ impl Follower {
             self.on_heard().await;
         }
     }
-
-    async fn ask_first_release(&mut self, channel: Channel) -> anyhow::Result<()> {
-        let mut client = PeerClient::new(channel);
-        let (state, mut modules) = (self.member.state(), BTreeMap::new());
-        for record in state.modules.values() {
-            if !record.servers.contains(&self.server) {
-                continue;
-            }
-            let request = ReportRequest {
-                module: record.name.to_string(),
-                ..ReportRequest::default()
-            };
-            let shown = client.report(request).await?.into_inner();
-            let report = ModuleReport {
-                epoch: record.epoch.0,
-                takes_clients: matches!(shown.state(), ModuleState::Prim | ModuleState::Alone)
-                    && shown.quality() == Quality::Ready,
-                shown: Some(own::steady(shown)),
-                ..ModuleReport::default()
-            };
-            modules.insert(record.name.to_string(), Arc::new(report));
-        }
-        self.last.revision = self
-            .last
-            .revision
-            .wrapping_add(u64::from(modules != self.last.modules));
-        (self.last.member, self.last.modules) = (MemberReport::default(), modules);
-        self.on_heard().await;
-        Ok(())
-    }
 }
 
-/// The least difference that fits the time which the answer took, so that a slow link is no wrong clock. `None`: its release does not say.
+/// The least difference that fits the time which the answer took, so that a slow link is no wrong clock. `None`: it did not respond.
 async fn clock_ahead_ms(client: &mut ReporterClient<Channel>) -> Option<i64> {
     let asked = Instant::now();
     let there = client.read_clock(ClockRequest {}).await.ok()?.into_inner();

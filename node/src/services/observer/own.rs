@@ -245,7 +245,7 @@ fn module_report(
         takes_clients: report.takes_clients(),
         is_given_up: report.is_given_up(),
         is_paused_for_backup: report.is_paused_for_backup,
-        waits_for_schedule: shown.is_waiting_for_schedule(),
+        waits_for_schedule: shown.waits_for_schedule(),
         disk_failure: report.failures.disk,
         application_failure: report.application_trouble,
         shown: Some(steady(shown)),

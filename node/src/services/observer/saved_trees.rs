@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::features::Feature;
 use api::peer::v1::{SavedTree, SavedTrees, SavedTreesDocument, UnsavedTree};
 use consensus::state::command::WriteDocument;
 use consensus::state::{Command, MirrorRecord, ServerId};
@@ -18,7 +17,6 @@ use crate::agent::Report;
 use crate::core::troubles::{SAVED_TREES, recorded_trees};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::refusal::Refusal;
 
@@ -88,9 +86,6 @@ async fn record(daemon: &Daemon, member: &Arc<Member>) -> Result<(), Refusal> {
     all.retain(|it| !it.trees.is_empty());
     if all == recorded {
         return Ok(());
-    }
-    if state.documents.is_empty() {
-        check_releases(member, WHAT, "saved tree", Feature::Documents).await?;
     }
     let write = WriteDocument {
         name: SAVED_TREES.to_owned(),

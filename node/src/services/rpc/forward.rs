@@ -190,7 +190,7 @@ async fn over(member: &Member, via: ServerId, to: ServerId, call: Call) -> Outco
         Ok(reply) => reply
             .outcome
             .unwrap_or_else(|| missed("it sent a response to another call".to_owned(), true)),
-        // The relay passed nothing on, because it runs an earlier release or does not know this member yet.
+        // The relay passed nothing on, because it does not know this member yet.
         Err(status) if is_refusal(&status) => missed(status.message().to_owned(), false),
         Err(status) => missed(status.message().to_owned(), true),
     }

@@ -38,7 +38,7 @@ impl Assessment<'_> {
                         &[("detail", &result.detail), ("command", command)],
                     );
                 }
-                result => self.add(primary, result.as_ref(), kind, server),
+                result => self.add(result.as_ref(), kind, server),
             }
         }
     }

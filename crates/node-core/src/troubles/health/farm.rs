@@ -63,7 +63,7 @@ impl Assessment<'_> {
                     ],
                 );
             } else if self.serves(server) {
-                self.add(server, farm.writes.as_ref(), Kind::NeedsMirror, server);
+                self.add(farm.writes.as_ref(), Kind::NeedsMirror, server);
             }
             if let Some(names) = listed(farm.renewed_over_http.clone()) {
                 self.raise(Kind::RenewalUnreliable, Some(server), &[("names", &names)]);
@@ -77,7 +77,7 @@ impl Assessment<'_> {
                         &[("detail", &result.detail), ("command", &farm.rollout_next)],
                     );
                 }
-                result => self.add(server, result.as_ref(), Kind::RolloutStopped, server),
+                result => self.add(result.as_ref(), Kind::RolloutStopped, server),
             }
         }
     }

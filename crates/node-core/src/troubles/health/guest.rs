@@ -39,19 +39,14 @@ impl Assessment<'_> {
                     Some(primary),
                     &[("detail", &failed.detail), ("command", command)],
                 ),
-                None => self.add(primary, result.as_ref(), kind, primary),
+                None => self.add(result.as_ref(), kind, primary),
             }
         }
         if let Some(standby) = mirror
             .peer_of(primary)
             .filter(|it| mirror.in_sync.contains(it))
         {
-            self.add(
-                primary,
-                service.guest_host.as_ref(),
-                Kind::HostUnfit,
-                standby,
-            );
+            self.add(service.guest_host.as_ref(), Kind::HostUnfit, standby);
         }
     }
 }

@@ -283,16 +283,6 @@ fn an_accepted_finding_stays_visible_and_counts_again_when_it_grows() {
 }
 
 #[test]
-fn a_finding_causes_no_message_while_a_server_runs_an_earlier_release() {
-    let mut scene = Scene::well();
-    survey(&mut scene, S1).missing = vec!["smbd".to_owned()];
-    scene.of(S2).clock_ahead_ms = None;
-    assert!(scene.look(0).ends_with("| at_risk | program_missing:db:s1"));
-    scene.of(S2).clock_ahead_ms = Some(0);
-    assert!(scene.look(0).ends_with("| program_missing:db:s1!"));
-}
-
-#[test]
 fn the_stored_acceptances_open() {
     let content = hex::decode("0a100a01691201721a016120052a016e3009").unwrap();
     let mut state = Story::mirrored().state;

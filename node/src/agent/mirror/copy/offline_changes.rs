@@ -1,7 +1,7 @@
 //! A primary's copy that somebody changed by hand while the module was stopped, above all by restoring a backup.
 //!
 //! The resync of each directory protects the other server's newer files by itself (R24). The request here extends that to all directories
-//! of the module, whose files belong together, and to a peer before 0.4, which expects no proof.
+//! of the module, whose files belong together.
 
 use std::io;
 
@@ -10,7 +10,6 @@ use api::peer::v1::{ControlRequest, Verb};
 use consensus::state::{MirrorRecord, ModuleName, ServerId};
 use fs_mirror::PrimaryGroup;
 use tokio::task::JoinHandle;
-use tonic::Code;
 
 use crate::member::Member;
 
@@ -109,10 +108,6 @@ async fn ask_to_keep(me: &Member, module: &ModuleName, peer: ServerId) -> bool {
     match PeerClient::new(channel).control(request).await {
         Ok(_) => {
             tracing::info!(%module, "the copy of this server was changed manually, or a repair is starting: {} saves its diverged files", member.name);
-            true
-        }
-        Err(status) if status.code() == Code::InvalidArgument => {
-            tracing::warn!(%module, "the copy of this server was changed manually: {} runs an earlier release, which does not save its diverged files", member.name);
             true
         }
         Err(status) => {

@@ -61,7 +61,7 @@ async fn set_in_turn(
     tried.map_err(|refusal| refusal.next("skcli cluster status"))?;
     let other = partner(&state, member.id()).map(|other| other.id);
     let other = other.ok_or_else(|| Refusal::not_now(WHAT, "this cluster is not a pair"))?;
-    // An earlier release would follow the log no further than this entry.
+    // Nothing is tried unless the other server responds.
     ask(member, other, WHAT, &AskTiebreakerRequest::default()).await?;
     let setting = Setting {
         member,
@@ -102,7 +102,6 @@ pub(crate) async fn unset(
     let state = newest_state(&member, WHAT).await?;
     let mut change = VerbChange::new(&member, WHAT, &request.author, request.dry_run)
         .because("skcli cluster tiebreaker unset");
-    // Without one, a member of an earlier release may follow the log, and must not meet this entry.
     let Some(set) = state.tiebreaker() else {
         let lines = change.lines_or(vec!["this cluster has no tie-breaker".to_owned()]);
         return Ok(ChangeReply::new(lines, 0));

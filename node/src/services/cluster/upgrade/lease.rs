@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::features::Feature;
 use api::v1::{LeaseProfile, LeaseRequest, UpgradeReply, UpgradeRequest};
 use consensus::state::command::WriteDocument;
 use consensus::state::{ClusterState, Command, LEASE_DOCUMENT, Note};
@@ -16,7 +15,6 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::security::Identity;
 use crate::services::cluster::join::lease_of;
-use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -42,13 +40,6 @@ pub(in crate::services) async fn begin(
             "nothing to do: the lease is {lease_ms} ms"
         )]));
     }
-    check_releases(
-        &member,
-        WHAT,
-        "change of the lease profile",
-        Feature::Maintenance,
-    )
-    .await?;
     let restart = UpgradeRequest {
         all: true,
         author: request.author,

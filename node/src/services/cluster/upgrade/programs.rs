@@ -5,18 +5,16 @@ use std::time::Duration;
 
 use api::peer::v1::reporter_client::ReporterClient;
 use api::peer::v1::{ProgramReply, ProgramRequest};
+use api::release::skipped_between;
 use consensus::state::ServerId;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::daemon::Daemon;
 use crate::daemon::program::{VERSION, replacement};
 use crate::member::Member;
-use crate::services::module::setup::preflight::too_old;
 use crate::services::observer::dial;
 use crate::services::rpc::refusal::{Refusal, chain};
 
-/// The releases that cannot take a turn in an upgrade all have this version.
-const WITHOUT_UPGRADE: &str = "0.1.0";
 /// `cluster state` shows no version of a member that takes longer.
 const GLANCE_DEADLINE: Duration = Duration::from_millis(300);
 /// More than the two programs that a member may run for its answer.
@@ -87,17 +85,8 @@ pub(in crate::services) async fn at_a_glance(
         .map(|each| each.id)
         .collect();
     let asked = servers.into_iter().map(|server| async move {
-        match ask(daemon, member, server, false, GLANCE_DEADLINE).await {
-            Ok(program) => Some((server.0, program)),
-            Err(error) if error.code() == Code::Unimplemented => {
-                let program = ProgramReply {
-                    version: WITHOUT_UPGRADE.to_owned(),
-                    ..ProgramReply::default()
-                };
-                Some((server.0, program))
-            }
-            Err(_) => None,
-        }
+        let program = ask(daemon, member, server, false, GLANCE_DEADLINE).await;
+        Some((server.0, program.ok()?))
     });
     let answers = futures_util::future::join_all(asked).await;
     answers.into_iter().flatten().collect()
@@ -112,15 +101,9 @@ pub(super) async fn fit(
     what: &str,
 ) -> Result<ProgramReply, Refusal> {
     let name = member.name_of(server);
-    let program = match ask(daemon, member, server, reboots, ANSWER_DEADLINE).await {
-        Ok(program) => program,
-        Err(error) if error.code() == Code::Unimplemented => {
-            return Err(too_old(what, &name, "upgrade itself"));
-        }
-        Err(error) => {
-            return Err(Refusal::passed_on(what, &name, &error).next("skcli cluster status"));
-        }
-    };
+    let program = ask(daemon, member, server, reboots, ANSWER_DEADLINE)
+        .await
+        .map_err(|error| Refusal::passed_on(what, &name, &error).next("skcli cluster status"))?;
     if let Some(why) = &program.failure {
         let why = format!("the program installed on {name} does not run: {why}");
         return Err(Refusal::not_now(what, why).next(format!("reinstall the package on {name}")));
@@ -131,12 +114,17 @@ pub(super) async fn fit(
             Refusal::not_now(what, why).next(format!("on {name}: systemctl enable sidekick"))
         );
     }
-    if program.on_disk.as_deref() == Some(WITHOUT_UPGRADE) && program.version != WITHOUT_UPGRADE {
-        let why =
-            format!("{name} has {WITHOUT_UPGRADE} installed, which cannot resume an upgrade plan");
-        return Err(
-            Refusal::not_now(what, why).next(format!("on {name}: systemctl restart sidekick"))
-        );
+    // During the upgrade, each of these two versions meets that of this member.
+    for version in [&program.version].into_iter().chain(&program.on_disk) {
+        let mut others = [VERSION, &program.version].into_iter();
+        if let Some(release) = others.find_map(|other| skipped_between(version, other)) {
+            let why = format!(
+                "{name} has release {version}, and a cluster upgrades one release at a time"
+            );
+            return Err(Refusal::not_now(what, why).next(format!(
+                "install release {release} on {name}, then: systemctl restart sidekick"
+            )));
+        }
     }
     Ok(program)
 }

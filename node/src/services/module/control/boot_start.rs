@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api::features::Feature;
 use consensus::state::command::{NoteOnModule, SetWanted, WriteDocument};
 use consensus::state::{
     ClusterState, Command, ModuleName, Note, Outline, STOP_CONFIRMED, ServerId, Wanted,
@@ -16,7 +15,6 @@ use crate::core::mirror::start_choice::{is_started_by_boot, refused_start};
 use crate::core::troubles::ACCEPTANCES;
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_mirror;
 use crate::services::rpc::refusal::Refusal;
@@ -104,9 +102,7 @@ pub(super) async fn confirm_stop(
     let mut refused = servers.to_vec();
     refused.retain(|server| refused_start(state, record, *server).is_some());
     if !refused.is_empty() && member.state().documents.is_empty() {
-        // Only a state with a document takes notes, and the first release reads neither.
-        let novelty = "stop after a refused start";
-        check_releases(member, WHAT, novelty, Feature::Documents).await?;
+        // Only a state with a document takes notes.
         let empty = WriteDocument {
             name: ACCEPTANCES.to_owned(),
             replaces: 0,

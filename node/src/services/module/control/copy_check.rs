@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{CopyCheckDepth, ReportRequest};
-use api::v1::{CopyCheck, CopyPlace};
+use api::v1::CopyCheck;
 use consensus::state::{MirrorRecord, ServerId};
 use fs_mirror::{CopyConfig, CopyGroup};
 use tokio::time::{sleep, timeout};
@@ -14,7 +14,6 @@ use tokio::time::{sleep, timeout};
 use crate::agent::copy_configs;
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::copies::diverged;
 use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::disk_threads::COPIES;
 use crate::services::rpc::forward;
@@ -93,20 +92,9 @@ pub(super) async fn of(
     let Outcome::Report(report) = asked.map_err(late)?? else {
         return Err(forward::nonsense(what, &name));
     };
-    if let Some(check) = report.copy_check {
-        return Ok(check);
-    }
-    // An earlier release reports what it saw last, and can count the files that replication did not write.
-    let mut check = CopyCheck {
-        failure: (report.copy() == CopyPlace::Missing).then_some(report.detail),
-        ..CopyCheck::default()
-    };
-    if depth == CopyCheckDepth::Changes {
-        let counted = diverged::ask(member, &state, record, server, true).await;
-        check.is_modified = counted.foreign_files.map(|count| count > 0);
-        check.has_files = check.is_modified.filter(|_| record.in_sync.is_empty());
-    }
-    Ok(check)
+    report
+        .copy_check
+        .ok_or_else(|| forward::nonsense(what, &name))
 }
 
 /// The check of this server.

@@ -190,7 +190,6 @@ impl Drill<'_> {
         let mut comparison = Comparison::start(
             &self.member,
             record,
-            standby,
             Duration::from_secs(self.request.wait_s),
         )
         .await?;

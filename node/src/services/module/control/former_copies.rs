@@ -80,7 +80,7 @@ pub(crate) fn warning(member: &Member, record: &MirrorRecord) -> Option<String> 
     ))
 }
 
-/// One for each directory. `None`: the server is down, does not answer, or runs an earlier release.
+/// One for each directory. `None`: the server is down or does not answer.
 async fn notes_of(
     daemon: &Daemon,
     member: &Arc<Member>,

@@ -69,7 +69,7 @@ pub(super) fn put_in_order(servers: &mut [ServerId], last: ServerId, waits: bool
 }
 
 /// Tells `secondary` to stop after the primary, which is about to stop. False when that failed: the secondary must then stop
-/// first, because a server of the first release would take over.
+/// first, because it would take over.
 pub(super) async fn tell_to_stop_last(
     daemon: &Arc<Daemon>,
     member: &Arc<Member>,

@@ -45,14 +45,14 @@ impl Until {
             // One that keeps its role has nothing more to put on record.
             (Until::Stopped, state) => {
                 state == ModuleState::Stop
-                    && (!record.active.contains(&server) || reply.is_stopped_as_primary())
+                    && (!record.active.contains(&server) || reply.stopped_as_primary())
             }
             (
                 Until::TakesPart | Until::Leads,
                 ModuleState::Alone | ModuleState::Prim | ModuleState::Up,
             )
             | (Until::TakesPart, ModuleState::Second) => is_ready,
-            (Until::TakesPart, ModuleState::Wait) => reply.is_waiting_for_schedule(),
+            (Until::TakesPart, ModuleState::Wait) => reply.waits_for_schedule(),
             (
                 Until::TakesPart | Until::Leads,
                 ModuleState::Stop | ModuleState::Wait | ModuleState::Second | ModuleState::Unknown,

@@ -196,7 +196,7 @@ pub(crate) async fn risk_of_filling(
             let why = match state.members.get(&server).is_some_and(|it| it.is_down) {
                 true => "it is down",
                 false => {
-                    "it does not respond, its copy is not open yet, there are too many files to count in time, or it runs an earlier release, which deletes such files"
+                    "it does not respond, its copy is not open yet, or there are too many files to count in time"
                 }
             };
             let directories = record.directories.join(", ");

@@ -309,13 +309,8 @@ async fn of_peer(
         digest,
         entries,
         is_replaced,
-        covers_content: true,
-    } = reply.into_inner()
-    else {
-        return Err(format!(
-            "{name} runs an earlier release, which compares neither content nor ACLs"
-        ));
-    };
+        ..
+    } = reply.into_inner();
     Ok((
         name,
         Manifest {

@@ -8,7 +8,7 @@ use api::plan::Line;
 use api::v1::{BackupDetailsView, BackupRequest, ChangeReply, ModuleRequest};
 use consensus::state::{ClusterState, MirrorRecord, Note};
 
-use super::documents::{Editor, require_release};
+use super::documents::Editor;
 use super::{DURATION_S_MAX, WAIT_DEFAULT, is_up};
 use crate::core::cluster::backups::{Backup, Backups, Job, Run, Scheduled};
 use crate::core::cluster::maintenance::{JsonDocument as _, utc};
@@ -114,7 +114,6 @@ async fn schedule(
     }
     let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
     refuse_without_files(WHAT, &record)?;
-    require_release(&member, WHAT).await?;
     let (name, cron) = (&record.name, &request.schedule);
     let (scheduled, note, remarks) = if cron == "none" && request.command.is_empty() {
         let note = Note::new(
@@ -270,7 +269,6 @@ pub(super) async fn run(
         .and_then(|it| record.peer_of(it))
         .filter(|it| record.in_sync.contains(it))
         .ok_or_else(|| no_standby(&record))?;
-    require_release(&member, NOT_STARTED).await?;
     // Operators may run the scheduled command, but not see its output.
     let shows_output = backup.is_some();
     let asked = ControlRequest {

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use api::features::Feature;
 use consensus::state::command::{NoteOnModule, WriteDocument};
 use consensus::state::{ClusterState, Command, ModuleName, Note};
 
 use crate::core::cluster::maintenance::{DaemonRun, JsonDocument};
 use crate::member::Member;
-use crate::services::module::setup::preflight::{ask_release, check_releases, too_old};
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::state_for_change;
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -20,50 +18,6 @@ pub(crate) fn own_run(member: &Member) -> DaemonRun {
         server: member.id().0,
         incarnation: member.incarnation.0,
     }
-}
-
-/// Refuses while a member runs a release that would ignore these documents. One that is down is asked only before the first document.
-pub(crate) async fn require_release(member: &Arc<Member>, what: &str) -> Result<(), Refusal> {
-    let state = member.state();
-    if state.documents.is_empty() {
-        return check_releases(member, what, "maintenance or backup", Feature::Maintenance).await;
-    }
-    for other in state
-        .members
-        .values()
-        .filter(|it| it.id != member.id() && !it.is_down)
-    {
-        if !ask_release(member, what, other.id)
-            .await?
-            .supports(Feature::Maintenance)
-        {
-            return Err(too_old(
-                what,
-                other.name.as_str(),
-                "take part in maintenance or backups",
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Refuses the first document while a reachable member could not read it. An alert after a failover cannot wait for the lost server.
-pub(crate) async fn require_documents(member: &Arc<Member>, what: &str) -> Result<(), Refusal> {
-    let state = member.state();
-    for other in state
-        .members
-        .values()
-        .filter(|it| it.id != member.id() && !it.is_down)
-    {
-        if state.documents.is_empty()
-            && !ask_release(member, what, other.id)
-                .await?
-                .supports(Feature::Documents)
-        {
-            return Err(too_old(what, other.name.as_str(), "read documents"));
-        }
-    }
-    Ok(())
 }
 
 pub(crate) struct Editor<'a> {

@@ -8,7 +8,7 @@ use api::v1::{ChangeReply, MaintenanceRequest};
 use consensus::state::{ModuleName, Note, Outline, Wanted};
 use tokio::time::{sleep, timeout};
 
-use super::documents::{Editor, require_release};
+use super::documents::Editor;
 use super::{is_up, wait_of, window_of};
 use crate::core::cluster::maintenance::{JsonDocument, Maintenance};
 use crate::daemon::Daemon;
@@ -36,7 +36,6 @@ pub(super) async fn set(
     };
     let reply = |lines: Vec<Line>| Ok(ChangeReply::new(lines, record.epoch.0));
     if request.on {
-        require_release(&member, WHAT).await?;
         let text = format!("{name} is in maintenance ({})", window.summary());
         let risk = Line::risk(format!(
             "the application is neither restarted nor started after a failover until: skcli module maintenance off {name}"

@@ -8,7 +8,7 @@ use api::v1::{ChangeReply, MaintenanceRequest, ModuleRequest};
 use consensus::state::command::SetDrained;
 use consensus::state::{ClusterState, Command, Note, Outline, ServerId, Wanted};
 
-use super::documents::{Editor, require_release};
+use super::documents::Editor;
 use super::{is_up, wait_of, window_of};
 use crate::core::cluster::maintenance::{self, JsonDocument, Maintenance, ServerWindow, Window};
 use crate::core::cluster::upgrade;
@@ -91,7 +91,6 @@ pub(super) async fn set(
 impl Work<'_> {
     async fn begin(&mut self, state: &ClusterState, window: Window) -> Result<(), Refusal> {
         let (server, name) = (self.server, self.name.clone());
-        require_release(self.member, self.what).await?;
         for module in self.started(state) {
             super::refuse_backup(state, self.what, &module)?;
         }

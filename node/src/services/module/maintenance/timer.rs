@@ -8,7 +8,7 @@ use consensus::state::{ClusterState, Outline};
 
 use super::documents::Editor;
 use super::{backup_run, is_up, module};
-use crate::core::cluster::backups::{Backup, Backups, Schedules};
+use crate::core::cluster::backups::{Backup, Backups};
 use crate::core::cluster::maintenance::{JsonDocument, Maintenance};
 use crate::daemon::Daemon;
 use crate::member::{Member, unix_ms};
@@ -28,9 +28,6 @@ pub(super) async fn run(daemon: Arc<Daemon>) {
         }
         let state = member.state();
         let (maintenance, backups) = (Maintenance::of(&state), Backups::of(&state));
-        if let Err(refusal) = copy_schedules(&member, &state, backups.schedules()).await {
-            tracing::debug!(?refusal, "{WHAT}");
-        }
         if maintenance == Maintenance::default() && backups.modules.is_empty() {
             continue;
         }
@@ -50,25 +47,6 @@ pub(super) async fn run(daemon: Arc<Daemon>) {
             }
         }
     }
-}
-
-async fn copy_schedules(
-    member: &Arc<Member>,
-    state: &ClusterState,
-    now: Schedules,
-) -> Result<(), Refusal> {
-    if Schedules::of(state) != now {
-        let editor = Editor {
-            member,
-            what: WHAT,
-            author: "",
-            module: None,
-        };
-        editor
-            .edit(None, |copy: &mut Schedules| copy.clone_from(&now))
-            .await?;
-    }
-    Ok(())
 }
 
 async fn tend(

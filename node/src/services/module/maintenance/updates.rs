@@ -51,8 +51,6 @@ struct State {
     packages: Option<Arc<Packages>>,
     /// The run while the file cannot be written, because the former versions cannot be determined later.
     unwritten: Option<Run>,
-    /// The document had the conversions of this server at the last step. A release before 0.4 drops them.
-    was_announced: bool,
 }
 
 impl Tracker {
@@ -64,7 +62,6 @@ impl Tracker {
             awaits_run: false,
             packages: None,
             unwritten: None,
-            was_announced: false,
         };
         let tracker = Arc::new(Tracker {
             daemon: Arc::clone(daemon),
@@ -122,13 +119,7 @@ impl Tracker {
 
     async fn step(&self, member: &Arc<Member>) -> anyhow::Result<()> {
         let mut state = self.state.lock().await;
-        let Maintenance {
-            updates: published,
-            conversions,
-            ..
-        } = Maintenance::of(&member.state());
-        let is_announced = conversions.contains_key(&member.id().0);
-        state.has_work |= std::mem::replace(&mut state.was_announced, is_announced) != is_announced;
+        let published = Maintenance::of(&member.state()).updates;
         if !state.has_work && published.is_empty() || !*member.start_is_applied().borrow() {
             return Ok(());
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::features::Feature;
 use api::plan::{Line, Plan};
 use api::v1::{
     ChangeReply, ConfigureRequest, GuestView, InstallRequest, ModuleRequest, ProtectReply,
@@ -29,7 +28,7 @@ use crate::core::replication::amounts::size;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::control::start;
-use crate::services::module::setup::{config, install, preflight, uninstall};
+use crate::services::module::setup::{config, install, uninstall};
 use crate::services::observer::probes::guest::view_of;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::lookup::{newest_mirror, newest_state, require_member};
@@ -175,12 +174,6 @@ impl Run<'_> {
         let (daemon, member, request) = (self.daemon, self.member, &mut self.request);
         let standby = choose_standby(member, &request.standby)?;
         let (here, there) = (member.name().to_string(), member.name_of(standby));
-        if !preflight::ask_release(member, WHAT, standby)
-            .await?
-            .supports(Feature::Guests)
-        {
-            return Err(preflight::too_old(WHAT, &there, "run a guest"));
-        }
         let mut layout = task::run(
             member,
             member.id(),

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::features::Feature;
 use api::plan::{Line, Plan};
 use api::v1::{InstallRequest, ProtectRequest};
 use consensus::state::{MemberKind, ServerId};
@@ -55,20 +54,7 @@ impl Proposal {
         if let [voter] = Vec::from_iter(member.state().voters())[..] {
             application.risks.push(format!("the cluster has no tie-breaker, so it cannot fail over if {} is lost; see: skcli cluster tiebreaker status", member.name_of(voter)));
         }
-        application.matching.follows = preflight::ask_release(member, WHAT, standby)
-            .await?
-            .supports(Feature::Following);
-        if !application.matching.follows {
-            application.hang_probes.clear();
-            if application.matching.has_logins || application.host_name.is_some() {
-                return Err(preflight::too_old(
-                    WHAT,
-                    &member.name_of(standby),
-                    "take the logins or the host name that this application needs",
-                ));
-            }
-            application.risks.push(format!("{} runs an earlier release, so later changes of the settings need `skcli module match`", member.name_of(standby)));
-        }
+        application.matching.follows = true;
         let (bytes, package) = pack(&application, address)?;
         require_free(member, &package).await?;
         let containers = match Stack::of(&request.module, package.configuration()) {
@@ -292,12 +278,6 @@ async fn check_engine(
     request: &ProtectRequest,
 ) -> Result<(Stack, Prepared), Refusal> {
     let name = member.name_of(standby);
-    if !preflight::ask_release(member, WHAT, standby)
-        .await?
-        .supports(Feature::Containers)
-    {
-        return Err(preflight::too_old(WHAT, &name, "run containers"));
-    }
     let check = PrepareStandby {
         stack: stack.clone(),
         needs: application.needs.clone(),

@@ -12,7 +12,7 @@ use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::cluster::operation::{Action, Failure, Operation, View};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::maintenance::documents::{Editor, require_documents};
+use crate::services::module::maintenance::documents::Editor;
 use crate::services::rpc::lookup::newest_state;
 use crate::services::rpc::refusal::Refusal;
 
@@ -131,7 +131,6 @@ impl Runner {
     }
 
     pub(super) async fn store(&mut self) -> Result<(), Refusal> {
-        require_documents(&self.member, UNFINISHED).await?;
         self.plan.runner = self.member.id();
         let insert = |all: &mut Maintenance| {
             _ = all

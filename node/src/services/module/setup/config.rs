@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::StateFile;
 
-use api::features::Feature;
 use api::peer::v1::{CheckModuleRequest, CheckedAddress};
 use api::plan::{Kind, Line, Plan};
 use api::v1::{
@@ -128,10 +127,6 @@ pub(crate) async fn change(
     }
     let given = (!change.is_dry_run()).then_some(hash);
     let (absent, notices) = prepare(&member, WHAT, &state, &record, &new, given, missing).await?;
-    if new.configuration().rfs.has_nested() {
-        super::directories::require_feature(&member, WHAT, &request.author, request.dry_run)
-            .await?;
-    }
     let command = match state.farm(&record.name) {
         Some(farm) => commands::reconfigure(WHAT, &state, farm, &old, &new)?,
         None => command(record.name.clone(), hash, new.configuration()),
@@ -187,26 +182,12 @@ pub(crate) async fn change(
             .map_or("", |_| "    # on each server, one after the other");
         lines.extend(left_to_do(&record.name, &old, &new).map(|it| Line::advice(it + place)));
     }
-    for name in &absent {
-        lines.extend(risk_of_release(name, &old, &new).map(Line::risk));
-    }
     lines.extend(
         absent
             .into_iter()
             .map(|name| format!("{name} is down: it gets the new configuration when it is back")),
     );
     Ok(ChangeReply::new(lines, change.epoch_of(&record.name)))
-}
-
-/// The server `name` is down, so nobody could ask it whether it reads the words that `new` adds.
-fn risk_of_release(name: &str, old: &Package, new: &Package) -> Option<String> {
-    let [old, new] = [old, new].map(preflight::needed_features);
-    let (_, word, _) = new
-        .iter()
-        .find(|it| old.iter().all(|known| known.0 != it.0))?;
-    Some(format!(
-        "if {name} runs an earlier release, it cannot read {word}, and the module does not start there until you upgrade {name}"
-    ))
 }
 
 /// Says that `defaultprim` names none of the module's servers.
@@ -477,15 +458,6 @@ async fn prepare(
             continue;
         }
         let reply = preflight::check_there(member, what, &request, server).await?;
-        if !reply.supports(Feature::Reconfiguration) {
-            return Err(preflight::too_old(
-                what,
-                &state.name_of(server),
-                "change the configuration of an installed module",
-            ));
-        }
-        let name = state.name_of(server);
-        preflight::require_words(what, &name, new, |it| reply.supports(it))?;
         notices.extend(reply.notices);
     }
     let absent = absent.into_iter().map(|server| state.name_of(server));
@@ -599,20 +571,6 @@ mod tests {
             told.len() == 2 && told[0].contains("both servers") && told[1].contains("not synced")
         );
         assert!(risks(&weak, &strong).is_empty() && risks(&weak, &weak).is_empty());
-    }
-
-    #[test]
-    fn regression_a_newer_word_is_a_risk_for_a_server_that_is_down() {
-        let risk = |old: &Package, new: &Package| risk_of_release("s2", old, new);
-        let plain = package(&[], &[]);
-        let checker = r#"<check><ip ident="a"><to addr="shop"/></ip>"#;
-        let named = package(&[("<check>", checker)], &[]);
-        let queued = package(&[("<rfs>", r#"<rfs cache="writebehind">"#)], &[]);
-        assert!(risk(&plain, &named).unwrap().contains("the name shop"));
-        assert!(risk(&plain, &queued).unwrap().contains("writebehind"));
-        assert_eq!(risk(&named, &named), None);
-        assert!(risk(&named, &queued).unwrap().contains("writebehind"));
-        assert_eq!(risk(&plain, &package(&[("10.0.0.100", "db")], &[])), None);
     }
 
     #[test]

@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::features::Feature;
 use api::peer::v1::{ControlRequest, Verb};
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, ModuleRequest};
@@ -15,8 +14,8 @@ use consensus::state::command::{ChangeDirectories, SetWanted};
 use consensus::state::{ClusterState, Command, MirrorRecord, Outline, ServerId, Wanted};
 
 use super::planned;
-use super::preflight::{check_releases, request_of};
-use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
+use super::preflight::request_of;
+use crate::core::cluster::maintenance::Maintenance;
 use crate::core::mirror::start_choice::last_primary;
 use crate::core::troubles::acceptances;
 use crate::daemon::Daemon;
@@ -24,7 +23,7 @@ use crate::member::Member;
 use crate::modules::slots;
 use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::module::control::{numbered, run_on, stop};
-use crate::services::module::maintenance::documents::{Editor, own_run, require_release};
+use crate::services::module::maintenance::documents::{Editor, own_run};
 use crate::services::module::protection::module_request;
 use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::change::VerbChange;
@@ -41,33 +40,6 @@ pub(super) fn backup_notice(module: &str, directories: &[String]) -> Option<Stri
     (!directories.is_empty()).then(|| format!(
         "backups with --one-file-system or -x will silently skip {}; name the path in them, or use `skcli module backup {module}`", directories.join(", ")
     ))
-}
-
-/// Refuses unless every member can apply entries that need [`Feature::Directories`], and keeps earlier releases from joining later.
-pub(super) async fn require_feature(
-    member: &Arc<Member>,
-    what: &str,
-    author: &str,
-    is_dry_run: bool,
-) -> Result<(), Refusal> {
-    if Maintenance::of(&member.state()).needs_directories_feature {
-        return Ok(());
-    }
-    check_releases(member, what, "nested directory", Feature::Directories).await?;
-    if !is_dry_run {
-        let editor = Editor {
-            member,
-            what,
-            author,
-            module: None,
-        };
-        editor
-            .edit(None, |all: &mut Maintenance| {
-                all.needs_directories_feature = true
-            })
-            .await?;
-    }
-    Ok(())
 }
 
 pub(super) struct DirectoryChange {
@@ -160,12 +132,8 @@ impl DirectoryChange {
         is_dry_run: bool,
     ) -> Result<Plan, Refusal> {
         let member = require_member(&daemon, WHAT)?;
-        require_release(&member, WHAT).await?;
         let risks = self.try_out(&daemon, &member, &command).await?;
-        let is_supported = require_feature(&member, WHAT, &author, is_dry_run)
-            .await
-            .is_ok();
-        let source = self.source(&member).filter(|_| is_supported);
+        let source = self.source(&member);
         let command = match (command, source) {
             (Command::ReconfigureModule(configuration), Some(source)) => {
                 Command::ChangeDirectories(ChangeDirectories {
@@ -176,7 +144,6 @@ impl DirectoryChange {
             (command, _) => command,
         };
         let mut plan = self.plan(&member.state(), source, is_dry_run);
-        plan.extend((!is_supported).then(|| Line::risk("a member is unreachable or runs an earlier release, so the other copy cannot be forced until the resync has finished")));
         plan.extend(risks.into_iter().filter(|_| is_dry_run));
         if is_dry_run {
             return Ok(plan);

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use api::features::Feature;
 use consensus::state::ServerId;
 use module::Package;
 use protect::databases::FindExisting;
 
-use super::{config, preflight};
+use super::config;
 use crate::member::Member;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
@@ -34,13 +33,6 @@ pub(super) async fn refuse_empty_start(
     };
     let mut refusal = None;
     for &server in servers.iter().filter(|_| !search.creates.is_empty()) {
-        if server != member.id()
-            && !preflight::ask_release(member, what, server)
-                .await?
-                .supports(Feature::Units)
-        {
-            continue;
-        }
         let found = task::run(member, server, what, search.clone()).await?;
         if found.has_own_data {
             return Ok(());

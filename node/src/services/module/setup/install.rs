@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api::features::Feature;
 use api::v1::{InstallReply, InstallRequest};
 use consensus::state::command::InstallModule;
 use consensus::state::{ClusterState, Command, MemberKind, ModuleName, PackageHash, ServerId};
@@ -40,15 +39,6 @@ pub(crate) async fn install(
         Mode::Mirror => mirror_command(&state, name, &package, &servers)?,
         Mode::Farm | Mode::Light => farm_command(&member, name, &package, &servers).await?,
     };
-    if configuration.rfs.is_left_out && !state.knows_mirror_without_files() {
-        preflight::check_releases(
-            &member,
-            WHAT,
-            "mirror without <rfs>",
-            Feature::MirrorsWithoutFiles,
-        )
-        .await?;
-    }
     super::existing::refuse_empty_start(&member, WHAT, &package, &servers).await?;
     super::existing::refuse_shared_units(&member, WHAT, &request.module, &package, &servers)
         .await?;
@@ -59,11 +49,7 @@ pub(crate) async fn install(
         both_have_files = planned::check(&member, WHAT, &needs, &servers).await?;
         needs.directories.clear();
     }
-    let in_use = preflight::check_everywhere(&member, WHAT, &package, &needs, &servers).await?;
-    if configuration.rfs.has_nested() {
-        super::directories::require_feature(&member, WHAT, &request.author, request.dry_run)
-            .await?;
-    }
+    let in_use = preflight::check_everywhere(&member, WHAT, &needs, &servers).await?;
     let findings = readiness::notices(&member, &request.module, &package, &servers).await;
     let notices = package.notices().iter().map(ToString::to_string);
     let notices = notices
@@ -137,9 +123,6 @@ async fn farm_command(
     VerbChange::new(member, WHAT, "", true)
         .make(command.clone())
         .await?;
-    if !state.farms.were_used {
-        preflight::check_releases(member, WHAT, "farm or light module", Feature::Farms).await?;
-    }
     Ok(command)
 }
 

@@ -69,7 +69,7 @@ async fn add_to_farm(
         has_addresses: true,
         ..preflight::request_of(package.configuration())
     };
-    preflight::check_everywhere(member, WHAT, &package, &needs, &[server]).await?;
+    preflight::check_everywhere(member, WHAT, &needs, &[server]).await?;
     let mut change = VerbChange::new(member, WHAT, &request.author, request.dry_run).awaited();
     change
         .make(commands::add_server(&state, farm, &package, server))
@@ -108,7 +108,6 @@ async fn place_copy(
         };
         run_on(daemon, member, server, asked, WHAT).await?
     } else {
-        check_release(member, &record, server).await?;
         let command = Command::PlaceCopy(PlaceCopy {
             module: record.name.clone(),
             server,
@@ -131,27 +130,6 @@ async fn place_copy(
         reply = reply.followed_by(placed);
     }
     Ok(reply)
-}
-
-/// Refuses a server whose release cannot read the module. A server that is down can get a copy, so it is not checked.
-async fn check_release(
-    member: &Arc<Member>,
-    record: &MirrorRecord,
-    server: ServerId,
-) -> Result<(), Refusal> {
-    // The only server with the package may be down.
-    let Ok(package) = config::read_package(member, WHAT, &record.package).await else {
-        return Ok(());
-    };
-    if server == member.id() || preflight::needed_features(&package).is_empty() {
-        return Ok(());
-    }
-    let Ok(reply) = preflight::ask_release(member, WHAT, server).await else {
-        return Ok(());
-    };
-    preflight::require_words(WHAT, &member.name_of(server), &package, |it| {
-        reply.supports(it)
-    })
 }
 
 /// How long the caller of `module place` waits until the copy on `server` takes part; `None`: not at all, or it will not.

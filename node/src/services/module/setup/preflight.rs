@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::features::Feature;
 use api::peer::v1::relay_reply::Outcome;
 use api::peer::v1::relay_request::Call;
 use api::peer::v1::{CheckModuleReply, CheckModuleRequest, CheckedAddress};
 use consensus::state::{MemberName, ServerId};
 use fs_mirror::copy::MountInside;
-use module::{Configuration, Mode, Package};
+use module::{Configuration, Mode};
 
 use crate::member::Member;
 use crate::services::rpc::arguments::parse;
@@ -30,7 +29,6 @@ use crate::shell::addresses::{
 pub(super) async fn check_everywhere(
     member: &Arc<Member>,
     what: &str,
-    package: &Package,
     request: &CheckModuleRequest,
     servers: &[ServerId],
 ) -> Result<BTreeSet<String>, Refusal> {
@@ -39,150 +37,9 @@ pub(super) async fn check_everywhere(
         notices.extend(check_here(member, what, request).await?);
     }
     for server in servers.iter().filter(|server| **server != member.id()) {
-        let reply = check_there(member, what, request, *server).await?;
-        let name = member.name_of(*server);
-        require_words(what, &name, package, |it| reply.supports(it))?;
-        if !reply.supports(Feature::Reconfiguration) {
-            notices.insert(format!("{name} runs the first release, which may not support every setting of this package; if `skcli module status` says so, the module does not start there until you update {name}"));
-        }
-        notices.extend(reply.notices);
+        notices.extend(check_there(member, what, request, *server).await?.notices);
     }
     Ok(notices)
-}
-
-/// The features that `package` needs, each with the setting that needs it and the alternative.
-pub(super) fn needed_features(package: &Package) -> Vec<(Feature, String, &'static str)> {
-    let configuration = package.configuration();
-    let script = package.utf16_script().map(|path| {
-        (
-            Feature::Utf16Scripts,
-            format!("{path} in UTF-16"),
-            "it can read UTF-8",
-        )
-    });
-    let host = configuration.names.of_an_address().map(|host| {
-        let setting = format!("the name {host} as an address");
-        (Feature::Names, setting, "it can read an IP address")
-    });
-    let word = configuration.rfs.newer_word().map(|word| {
-        let setting = format!("{word} of <rfs>");
-        (
-            Feature::WriteBehind,
-            setting,
-            "the module works without that setting",
-        )
-    });
-    let checkers = &configuration.watching.checkers;
-    let probes = [
-        (
-            checkers.iter().any(|it| it.has_protocol()),
-            "protocol of <tcp>",
-        ),
-        (
-            configuration.service.drill_at.is_some(),
-            "drillat of <service>",
-        ),
-    ];
-    let probes = probes
-        .into_iter()
-        .filter(|(is_used, _)| *is_used)
-        .map(|(_, setting)| {
-            (
-                Feature::Probes,
-                setting.to_owned(),
-                "the module works without that attribute",
-            )
-        });
-    let has_units = !configuration.units.is_empty() || !configuration.matching.is_empty();
-    let units = has_units.then(|| {
-        (
-            Feature::Units,
-            "<systemd> and <match>".to_owned(),
-            "a module with scripts works without them",
-        )
-    });
-    let nested = configuration.rfs.has_nested().then(|| {
-        (
-            Feature::Directories,
-            "a <replicated> inside another".to_owned(),
-            "it can replicate a volume that is mounted elsewhere",
-        )
-    });
-    let matching = &configuration.matching;
-    let following =
-        (matching.follows || matching.has_logins || configuration.host_name_of_units().is_some())
-            .then(|| {
-                (
-                    Feature::Following,
-                    "follow and <logins> of <match>, or units of <virtualhostname>".to_owned(),
-                    "without them, `skcli module match` copies the settings",
-                )
-            });
-    units
-        .into_iter()
-        .chain(following)
-        .chain(
-            (matching.follows && configuration.mode != module::Mode::Mirror).then(|| {
-                (
-                    Feature::FarmSources,
-                    "follow of <match> in a farm".to_owned(),
-                    "the template nginx-farm works without it",
-                )
-            }),
-        )
-        .chain(configuration.service.has_retry.then(|| {
-            (
-                Feature::Retry,
-                "retry of <service>".to_owned(),
-                "the module works without that attribute",
-            )
-        }))
-        .chain(checkers.iter().any(|it| it.is_optional()).then(|| {
-            (
-                Feature::Retry,
-                "optional of <tcp>".to_owned(),
-                "the module works without that checker",
-            )
-        }))
-        .chain(configuration.guest.as_ref().map(|_| {
-            (
-                Feature::Guests,
-                "<guest>".to_owned(),
-                "it can run QEMU from scripts",
-            )
-        }))
-        .chain(configuration.compose.as_ref().map(|_| {
-            (
-                Feature::Containers,
-                "<compose>".to_owned(),
-                "the template compose works without it",
-            )
-        }))
-        .chain(nested)
-        .chain(host)
-        .chain(word)
-        .chain(probes)
-        .chain(script)
-        .collect()
-}
-
-/// Refuses a package that the server `name` could not read, because the module would not start there.
-pub(crate) fn require_words(
-    what: &str,
-    name: &str,
-    package: &Package,
-    supports: impl Fn(Feature) -> bool,
-) -> Result<(), Refusal> {
-    for (feature, setting, alternative) in needed_features(package) {
-        if !supports(feature) {
-            return Err(too_old(
-                what,
-                name,
-                &format!("read {setting}; {alternative}"),
-            ));
-        }
-    }
-    Ok(())
 }
 
 /// Makes another member check itself.
@@ -197,53 +54,6 @@ pub(super) async fn check_there(
         return Err(forward::nonsense(what, &member.name_of(server)));
     };
     Ok(reply)
-}
-
-/// Asks another member only which features it supports.
-pub(crate) async fn ask_release(
-    member: &Arc<Member>,
-    what: &str,
-    server: ServerId,
-) -> Result<CheckModuleReply, Refusal> {
-    let nothing = CheckModuleRequest {
-        is_farm: true,
-        ..CheckModuleRequest::default()
-    };
-    check_there(member, what, &nothing, server).await
-}
-
-/// Asks every member before the first entry about a `novelty`, because one that cannot read it would follow the log no further.
-pub(crate) async fn check_releases(
-    member: &Arc<Member>,
-    what: &str,
-    novelty: &str,
-    feature: Feature,
-) -> Result<(), Refusal> {
-    let everybody = format!("the first {novelty} needs a response from every member");
-    let state = member.state();
-    for other in state.members.values().filter(|each| each.id != member.id()) {
-        let reply = ask_release(member, what, other.id).await;
-        let reply = reply.map_err(|refusal| refusal.also(&everybody))?;
-        if !reply.supports(feature) {
-            return Err(too_old(
-                what,
-                other.name.as_str(),
-                &format!("be in a cluster with a {novelty}"),
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// The refusal for a member whose release `cannot` do something.
-pub(crate) fn too_old(what: &str, name: &str, cannot: &str) -> Refusal {
-    Refusal::not_now(
-        what,
-        format!("{name} runs an earlier release, which cannot {cannot}"),
-    )
-    .next(format!(
-        "install the new release on {name}, then: systemctl restart sidekick"
-    ))
 }
 
 /// What a module with this configuration needs of a server.
@@ -451,42 +261,7 @@ fn probe_one(wanted: &VirtualAddress) -> Result<Option<String>, AddressError> {
 
 #[cfg(test)]
 mod tests {
-    use api::peer::v1::EnrolRequest;
-
     use super::*;
-    use crate::services::story::package;
-
-    #[test]
-    fn regression_a_joining_server_must_be_able_to_read_the_modules() {
-        let of_0_1 = EnrolRequest {
-            knows_farms: true,
-            knows_documents: true,
-            ..EnrolRequest::default()
-        };
-        let of_0_2 = EnrolRequest {
-            features: Vec::new(),
-            ..EnrolRequest::of_this_release()
-        };
-        assert!(EnrolRequest::of_this_release().supports_all() && !of_0_1.supports_all());
-        for (edit, is_newer) in [
-            (
-                ("<check>", r#"<check><ip ident="a"><to addr="shop"/></ip>"#),
-                true,
-            ),
-            (("<rfs>", r#"<rfs cache="writebehind">"#), true),
-            (("60s", "90s"), false),
-        ] {
-            let package = package(&[edit], &[]);
-            let is_refused = |request: &EnrolRequest| {
-                require_words("", "s3", &package, |it| request.supports(it)).is_err()
-            };
-            assert_eq!(
-                [&of_0_1, &of_0_2].map(is_refused),
-                [is_newer, false],
-                "{edit:?}"
-            );
-        }
-    }
 
     #[tokio::test]
     async fn no_directory_is_made_where_a_disk_is_not_mounted() {

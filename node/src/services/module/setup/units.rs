@@ -8,7 +8,6 @@ use api::peer::v1::{ControlRequest, Verb};
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, DisableUnitsRequest};
 use protect::databases::FindExisting;
-use tonic::{Code, Status};
 
 use crate::daemon::Daemon;
 use crate::services::module::control::{numbered, run_on};
@@ -45,16 +44,8 @@ pub(crate) async fn disable(
                 request.dry_run,
             )
         };
-        match run_on(daemon, &member, server, asked, WHAT).await {
-            Ok(reply) => lines.extend(reply.into_plan()),
-            Err(refusal) if Status::from(refusal.clone()).code() == Code::InvalidArgument => {
-                let name = state.name_of(server);
-                lines.push(format!(
-                    "{name} runs an earlier release: `skcli apply` there disables its units"
-                ));
-            }
-            Err(refusal) => return Err(refusal),
-        }
+        let reply = run_on(daemon, &member, server, asked, WHAT).await?;
+        lines.extend(reply.into_plan());
     }
     Ok(ChangeReply::new(lines, record.epoch.0))
 }

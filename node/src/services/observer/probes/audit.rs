@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use api::features::Feature;
 use api::peer::v1::ProbeOutcome::{Failed, Pending, Unknown};
 use api::peer::v1::{AdvisedResult, SettingsAudit};
 use consensus::state::ServerId;
@@ -23,7 +22,6 @@ use crate::modules::probe_table::Run;
 use crate::security::ServerSecret;
 use crate::services::module::protection::following::Follower;
 use crate::services::module::protection::logins;
-use crate::services::module::setup::preflight::ask_release;
 use crate::services::observer::checked::AGE_MAX;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
@@ -259,11 +257,7 @@ impl Round {
         let mut additions = ours.unprotected.clone();
         self.memory.needs_standby =
             matching.follows || matching.has_logins || !ours.opened.paths().is_empty();
-        if let Some(standby) = self.standby.filter(|_| self.memory.needs_standby)
-            && ask_release(&member, WHAT, standby)
-                .await?
-                .supports(Feature::Following)
-        {
+        if let Some(standby) = self.standby.filter(|_| self.memory.needs_standby) {
             let theirs = task::run(
                 &member,
                 standby,

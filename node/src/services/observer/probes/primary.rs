@@ -72,7 +72,7 @@ struct Prober {
     sockets: Vec<SocketAddr>,
     /// The ports on which clients can connect.
     ports: Vec<u32>,
-    /// Those that a process has open. Release 0.3 would report a port that only systemd holds as closed, so only these are recorded.
+    /// Those that a process has open. Only these are recorded, because the others stay open without the application.
     process_ports: Vec<u32>,
     /// Those on which it has served, on either server.
     known_ports: Vec<u32>,
@@ -592,9 +592,6 @@ impl Prober {
         let name = subject.member.name_of(standby);
         match timeout(STANDBY_DEADLINE, call).await {
             Ok(Some(Ok(reply))) => Ok(reply.into_inner()),
-            Ok(Some(Err(status))) if status.code() == tonic::Code::Unimplemented => {
-                Err(NotChecked.with(format!("{name} runs an earlier release")))
-            }
             _ => Err(Unknown.with(format!("{name} has not probed the service"))),
         }
     }

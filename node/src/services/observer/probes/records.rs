@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::features::Feature;
 use api::peer::v1::{ModuleTestResults, ProbeOutcome, TestResults};
 use consensus::state::command::{NoteOnModule, WriteDocument};
 use consensus::state::{Command, ModuleName, Note, ServerId};
@@ -19,7 +18,6 @@ use crate::core::mirror::plan::Running;
 use crate::core::troubles::probes::interruption::{Interruptions, Service};
 use crate::core::troubles::{TEST_RESULTS, test_results, test_results_of};
 use crate::member::{Member, unix_ms};
-use crate::services::module::setup::preflight::check_releases;
 use crate::services::observer::own::has_majority;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_mirror;
@@ -225,9 +223,6 @@ async fn record_once(
         .awaited();
     // Only a state with a document takes notes.
     if results != before || note.is_some() && state.documents.is_empty() {
-        if state.documents.is_empty() {
-            check_releases(member, WHAT, "test result", Feature::Documents).await?;
-        }
         let mut modules = test_results(&state);
         modules.retain(|it| {
             state

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use api::console::v1::{AcceptRequest, Acceptance, Acceptances, Trouble};
-use api::features::Feature;
 use api::plan::Line;
 use api::v1::ChangeReply;
 use consensus::state::command::WriteDocument;
@@ -12,7 +11,6 @@ use prost::Message as _;
 
 use crate::core::troubles::{ACCEPTANCES, acceptance_of, acceptances};
 use crate::member::{Member, unix_ms};
-use crate::services::module::setup::preflight::check_releases;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::lookup::newest_state;
 use crate::services::rpc::refusal::Refusal;
@@ -33,10 +31,6 @@ pub(crate) async fn accept(
     if content.len() > DOCUMENT_BYTES_MAX {
         let next = "skcli cluster accept ID --revoke";
         return Err(Refusal::not_now(WHAT, "too many findings are accepted").next(next));
-    }
-    if state.documents.is_empty() {
-        let novelty = "accepted finding";
-        check_releases(member, WHAT, novelty, Feature::Documents).await?;
     }
     let done = vec![note.text.clone()];
     let mut change = VerbChange::new(member, WHAT, &asked.author, asked.dry_run).awaited();

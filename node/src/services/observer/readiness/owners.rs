@@ -13,7 +13,7 @@ use crate::core::cluster::maintenance::JsonDocument as _;
 use crate::core::cluster::owners::{Accounts, Owners, accounts_of};
 use crate::daemon::Daemon;
 use crate::member::Member;
-use crate::services::module::maintenance::documents::{Editor, require_release};
+use crate::services::module::maintenance::documents::Editor;
 use crate::services::rpc::refusal::Refusal;
 
 const WHAT: &str = "the owners are not recorded";
@@ -94,9 +94,6 @@ async fn record(
     report(&mut all);
     if all == Owners::of(&state) {
         return Ok(());
-    }
-    if state.documents.is_empty() {
-        require_release(member, WHAT).await?;
     }
     let author = member.author();
     Editor {

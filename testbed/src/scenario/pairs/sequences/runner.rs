@@ -374,11 +374,9 @@ impl<'a> Runner<'a> {
         let (second, second_rows) = self.side(Server::S2)?;
         let mut verdicts = Verdicts::new();
         for (side, peer, rows) in [(first, second, first_rows), (second, first, second_rows)] {
-            let reason = match (may_fork, &self.earlier) {
-                (false, _) => Some("only a takeover or a router lets copies diverge"),
-                // A pair of mixed releases uses the tie rules alone.
-                (true, Some(_)) => None,
-                (true, None) => side.must_win(peer),
+            let reason = match may_fork {
+                false => Some("only a takeover or a router lets copies diverge"),
+                true => side.must_win(peer),
             };
             verdicts.extend(rows.into_iter().map(|row| (row, reason)));
         }
@@ -437,12 +435,7 @@ impl<'a> Runner<'a> {
     }
 
     fn verify_saved(&self, primary: Server, missing: &[String]) -> anyhow::Result<()> {
-        let lab = self.arena.lab();
-        let saved = match self.earlier {
-            // An earlier release saves the rows without an alert.
-            Some(_) => rows::below(lab, primary.peer().name(), &lab.data_path())?,
-            None => recovery::reported_rows(self.arena, primary.name())?,
-        };
+        let saved = recovery::reported_rows(self.arena, primary.name())?;
         ensure!(
             missing.iter().all(|row| saved.contains(row)),
             "{missing:?} are not all in {saved:?}"

@@ -24,7 +24,7 @@ done; touch stopped"#;
 /// Puts the last release at `/mnt/nas/earlier.deb`.
 fn share_earlier_package(pair: &Pair) {
     let shared = pair.lab.site().directory().join("share/earlier.deb");
-    std::fs::copy(built("earlier/d4d353eb/sidekick.deb"), shared).unwrap();
+    std::fs::copy(built("earlier/a4883356/sidekick.deb"), shared).unwrap();
 }
 
 /// Two servers with PostgreSQL and that package.

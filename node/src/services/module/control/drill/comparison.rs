@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::features::Feature;
 use consensus::state::{MirrorRecord, ServerId};
 use protect::profile::{Profile, TakeProfile};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::NOT_STARTED;
 use crate::member::Member;
-use crate::services::module::setup::{config, preflight};
+use crate::services::module::setup::config;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
@@ -30,19 +29,14 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// `None` for a module without units, or with a standby of an earlier release.
+    /// `None` for a module without units.
     pub(super) async fn start(
         member: &Arc<Member>,
         record: &MirrorRecord,
-        standby: ServerId,
         grace: Duration,
     ) -> Result<Option<Comparison>, Refusal> {
         let package = config::read_package(member, NOT_STARTED, &record.package).await?;
-        if package.configuration().units.is_empty()
-            || !preflight::ask_release(member, NOT_STARTED, standby)
-                .await?
-                .supports(Feature::Following)
-        {
+        if package.configuration().units.is_empty() {
             return Ok(None);
         }
         let request = TakeProfile {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protect::updates::{Packages, Updates, has_reached};
 
-use super::super::documents::{Editor, require_documents};
+use super::super::documents::Editor;
 use super::{WHAT, edit, mirrors};
 use crate::core::cluster::maintenance::{
     Conversions, JsonDocument as _, Maintenance, PendingUpdate,
@@ -172,10 +172,7 @@ async fn write(member: &Arc<Member>, change: impl Fn(&mut Maintenance)) -> anyho
         author: &author,
         module: None,
     };
-    let written = async {
-        require_documents(member, WHAT).await?;
-        editor.edit(None, change).await
-    };
+    let written = async { editor.edit(None, change).await };
     written
         .await
         .map(drop)
