@@ -5,6 +5,7 @@
 pub mod alerts;
 pub mod health;
 pub mod plan;
+pub mod refusal;
 pub mod release;
 pub mod rights;
 

@@ -278,8 +278,10 @@ impl PeerService {
         if let Some(hash) = known(&*newest_state(&self.member, what).await?) {
             return Ok(hash);
         }
-        Err(Refusal::rejected(what, &Rejection::TokenUnknown)
-            .next("skcli cluster token    # on a member"))
+        Err(
+            crate::services::rpc::refusal::rejected(what, &Rejection::TokenUnknown)
+                .next("skcli cluster token    # on a member"),
+        )
     }
 
     fn welcome(&self, id: ServerId, kind: MemberKind, certificate_pem: String) -> EnrolReply {

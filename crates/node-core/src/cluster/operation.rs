@@ -2,11 +2,9 @@
 //!
 //! The plan lists the steps that remain, and is stored before each. So a step may run twice, or a week late. A daemon that finds an
 //! interrupted plan completes it if it has taken the application down. Otherwise it cancels the plan, because nobody expects a restart then.
+//! The crate `operations` performs the steps, and has the tests.
 
-#[cfg(test)]
-mod tests;
-
-use consensus::state::{ClusterState, MirrorRecord, ModuleName, RequestKind, ServerId, Wanted};
+use consensus::state::{ClusterState, ModuleName, RequestKind, ServerId, Wanted};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +12,12 @@ use serde::{Deserialize, Serialize};
 pub enum Step {
     /// Changes the accounts and files that the operator has approved, and installs the module. Its input has secrets, and is not stored.
     Prepare,
+    /// Installs a farm, whose servers are prepared one at a time.
+    Install,
+    /// Prepares and starts the servers of a farm, except its source.
+    StartOthers,
+    /// Restarts the application on the source of a farm.
+    StartSource,
     /// Makes the server primary, whose agent then restarts the application.
     Promote,
     /// Suspends a guest, moves its disks into the mirror, and promotes.
@@ -68,14 +72,28 @@ pub struct Failure {
 /// What the cluster state says about the module, from the side of [`Operation::server`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct View {
-    installation: Option<u64>,
-    has_run: bool,
-    is_primary: bool,
-    is_in_sync: bool,
-    is_started: bool,
+    pub installation: Option<u64>,
+    /// A server has run the mirror.
+    pub has_run: bool,
+    pub is_primary: bool,
+    pub is_in_sync: bool,
+    pub is_started: bool,
     /// Why the module was stopped after failures.
-    given_up: Option<String>,
-    is_peer_started: bool,
+    pub given_up: Option<String>,
+    pub is_peer_started: bool,
+    /// `None` unless the module is on that server.
+    pub own: Option<Host>,
+    pub others: Vec<Host>,
+}
+
+/// A server of the module.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Host {
+    pub server: ServerId,
+    pub is_up: bool,
+    pub is_active: bool,
+    /// Its copy of the mirror has never had the data.
+    pub is_unfilled: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -90,25 +108,34 @@ pub enum Action {
 
 impl View {
     pub fn of(state: &ClusterState, module: &ModuleName, server: ServerId) -> View {
-        let view = |record: &MirrorRecord| View {
-            installation: Some(record.installation),
-            has_run: !record.in_sync.is_empty(),
-            is_primary: record.primary == Some(server),
-            is_in_sync: record.in_sync.contains(&server),
-            is_started: record.wanted_on(server) == Wanted::Started,
-            given_up: state
-                .facts
-                .request(module, server, RequestKind::GivenUp)
-                .map(|it| it.reason.clone()),
-            is_peer_started: record
-                .peer_of(server)
-                .is_some_and(|it| record.wanted_on(it) == Wanted::Started),
+        let (Some(outline), mirror) = (state.outline(module), state.modules.get(module)) else {
+            return View::default();
         };
-        let of_farm = || View {
-            installation: state.farm(module).map(|it| it.installation),
-            ..View::default()
+        let host = |server| Host {
+            server,
+            is_up: is_up(state, server),
+            is_active: outline.active.contains(&server),
+            is_unfilled: mirror.is_some_and(|record| record.unfilled.contains(&server)),
         };
-        state.modules.get(module).map_or_else(of_farm, view)
+        let is_started = |server| outline.wanted_on(server) == Wanted::Started;
+        let given_up = state.facts.request(module, server, RequestKind::GivenUp);
+        View {
+            installation: Some(outline.installation),
+            has_run: mirror.is_some_and(|record| !record.in_sync.is_empty()),
+            is_primary: mirror.is_some_and(|record| record.primary == Some(server)),
+            is_in_sync: mirror.is_some_and(|record| record.in_sync.contains(&server)),
+            is_started: is_started(server),
+            given_up: given_up.map(|request| request.reason.clone()),
+            is_peer_started: mirror
+                .and_then(|record| record.peer_of(server))
+                .is_some_and(is_started),
+            own: outline.is_on(server).then(|| host(server)),
+            others: outline
+                .hosts()
+                .filter(|other| *other != server)
+                .map(host)
+                .collect(),
+        }
     }
 }
 
@@ -125,14 +152,28 @@ impl Step {
         Step::AwaitStart,
         Step::StartPeer,
     ];
-    pub const UNPROTECT_FARM: &[Step] = &[Step::ReleaseFarm, Step::Uninstall];
-    pub const UNPROTECT: &[Step] = &[
+    pub const PROTECT_FARM: &[Step] = &[Step::Install, Step::StartOthers, Step::StartSource];
+    const UNPROTECT_FARM: &[Step] = &[Step::ReleaseFarm, Step::Uninstall];
+    const UNPROTECT: &[Step] = &[
         Step::BlockPeer,
         Step::StopPeer,
         Step::Stop,
         Step::Release,
         Step::Uninstall,
     ];
+
+    /// The steps of `unprotect`, which also undo a `protect`.
+    pub fn removal(is_farm: bool) -> &'static [Step] {
+        match is_farm {
+            true => Step::UNPROTECT_FARM,
+            false => Step::UNPROTECT,
+        }
+    }
+}
+
+fn is_up(state: &ClusterState, server: ServerId) -> bool {
+    let member = state.members.get(&server);
+    member.is_some_and(|member| !member.is_down)
 }
 
 impl Operation {
@@ -158,24 +199,29 @@ impl Operation {
 
     /// True if the server `me` must continue it, unless it is running it already.
     pub fn is_left_to(&self, state: &ClusterState, me: ServerId) -> bool {
-        let is_up = |server| state.members.get(&server).is_some_and(|it| !it.is_down);
-        is_up(self.server) && (self.runner == me || self.server == me && !is_up(self.runner))
+        is_up(state, self.server)
+            && (self.runner == me || self.server == me && !is_up(state, self.runner))
     }
 
     /// `is_resumed`: the command that began it has been interrupted.
     pub fn next(&self, view: &View, is_resumed: bool) -> Action {
         use Step::*;
-        const NOT_RESTARTED: Action = Action::Cancel("it had not restarted the application yet");
+        const UNTOUCHED: &str = "it had not restarted the application yet";
+        const NOT_RESTARTED: Action = Action::Cancel(UNTOUCHED);
         let Some(&step) = self.steps.first() else {
             return Action::Finish;
         };
         match step {
             Unknown => Action::Cancel("it was begun by a later release"),
-            Prepare if is_resumed => NOT_RESTARTED,
+            Prepare | Install if is_resumed => NOT_RESTARTED,
             Uninstall if view.installation.is_none() => Action::Finish,
             _ if view.installation != self.installation => {
                 Action::Cancel("the module was uninstalled or replaced")
             }
+            StartOthers | StartSource if is_resumed && !view.is_started => {
+                Action::Fail(UNTOUCHED.to_owned())
+            }
+            StartOthers if is_resumed => Action::Finish,
             Promote | AwaitStart | StartPeer if is_resumed && view.is_peer_started => {
                 Action::Finish
             }
@@ -205,8 +251,9 @@ impl Operation {
                 Action::Cancel("the module was started again")
             }
             Match if view.is_primary => Action::Cancel("the new server is the primary by now"),
-            Prepare | Promote | Adopt | AwaitStart | StartPeer | BlockPeer | StopPeer | Stop
-            | Release | ReleaseFarm | Uninstall | Match => Action::Perform(step),
+            Prepare | Install | StartOthers | StartSource | Promote | Adopt | AwaitStart
+            | StartPeer | BlockPeer | StopPeer | Stop | Release | ReleaseFarm | Uninstall
+            | Match => Action::Perform(step),
         }
     }
 
@@ -215,6 +262,14 @@ impl Operation {
         matches!(
             self.next(view, true),
             Action::Perform(Step::Adopt | Step::Stop | Step::Release | Step::ReleaseFarm)
+        )
+    }
+
+    /// True if dropping it would leave the application neither protected nor as it was.
+    pub fn is_unfinished(&self, view: &View) -> bool {
+        !matches!(
+            self.next(view, true),
+            Action::Perform(Step::Match) | Action::Cancel(_) | Action::Finish
         )
     }
 
@@ -228,13 +283,13 @@ impl Operation {
 
     /// The present step has failed. Returns true if the plan continues, in order to restart the application as it was.
     pub fn undo(&mut self, view: &View, why: &str) -> bool {
-        let is_down = match self.steps.first() {
-            Some(Step::Promote | Step::Adopt | Step::AwaitStart) => true,
-            step => step == Some(&Step::StartPeer) && !view.is_started,
+        let is_farm = match self.steps.first() {
+            Some(Step::StartOthers | Step::StartSource) => true,
+            Some(Step::Promote | Step::Adopt | Step::AwaitStart) => false,
+            Some(Step::StartPeer) if !view.is_started => false,
+            _ => return false,
         };
-        if is_down {
-            (self.steps, self.undoes) = (Step::UNPROTECT.to_vec(), Some(why.to_owned()));
-        }
-        is_down
+        (self.steps, self.undoes) = (Step::removal(is_farm).to_vec(), Some(why.to_owned()));
+        true
     }
 }

@@ -88,7 +88,7 @@ pub(in crate::services) async fn permit(
                 format!("{name} had the only current copy of {module}, so writes may be lost");
             return Err(Refusal::not_now(WHAT, why).next(next.unwrap_or_default()));
         }
-        Err(rejection) => return Err(Refusal::rejected(WHAT, &rejection)),
+        Err(rejection) => return Err(crate::services::rpc::refusal::rejected(WHAT, &rejection)),
     }
     let request = CreateTokenRequest {
         restricted: is_restricted,

@@ -1,24 +1,25 @@
 //! The `Protection` service: applications that were installed without Sidekick.
 //!
-//! The crate `protect` reads and changes the servers. The verbs here put its tasks in order with the ordinary verbs of a module.
+//! The crate `protect` reads and changes the servers. Each kind of workload makes a proposal here, which the crate `operations` carries out.
 
 mod adding;
 mod adjustment;
 pub(in crate::services) mod containers;
 mod copying;
 mod coverage;
+mod farm_matching;
 mod farms;
 pub(in crate::services) mod following;
 mod guests;
 pub(in crate::services) mod logins;
 mod matching;
+mod mirrors;
 mod proposal;
 mod protecting;
 pub(in crate::services) mod replacement;
 pub(in crate::services) mod rollout;
-mod runner;
 mod saved;
-mod steps;
+mod site;
 pub(in crate::services) mod unblocking;
 mod unprotecting;
 
@@ -46,7 +47,7 @@ impl ProtectionService {
     pub(crate) fn server(daemon: Arc<Daemon>) -> ProtectionServer<Self> {
         daemon.spawn_for_server(task::resume(daemon.paths.root().to_owned()));
         daemon.spawn_for_server(task::keep_recovering_copies(daemon.paths.root().to_owned()));
-        daemon.spawn_for_server(runner::keep_resuming(Arc::clone(&daemon)));
+        daemon.spawn_for_server(site::keep_resuming(Arc::clone(&daemon)));
         ProtectionServer::new(Self { daemon })
     }
 
@@ -55,7 +56,7 @@ impl ProtectionService {
         &self,
         work: impl Future<Output = Result<T, Refusal>> + Send + 'static,
     ) -> Result<Response<T>, Status> {
-        let (turn, work) = (runner::TURN.lock().await, Box::pin(work));
+        let (turn, work) = (site::TURN.lock().await, Box::pin(work));
         Ok(Response::new(
             super::maintenance::detached(async move { (work.await, turn).0 }).await?,
         ))
@@ -168,9 +169,7 @@ impl Protection for ProtectionService {
 /// For automatic changes: `None` while a command is changing the servers. Other modules may be copying their settings, which is brief.
 pub(in crate::services) async fn try_turn() -> Option<tokio::sync::MutexGuard<'static, ()>> {
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
-    tokio::time::timeout(WAIT_MAX, runner::TURN.lock())
-        .await
-        .ok()
+    tokio::time::timeout(WAIT_MAX, site::TURN.lock()).await.ok()
 }
 
 pub(super) fn module_request(module: &str, author: &str, server: &str) -> ModuleRequest {

@@ -155,7 +155,7 @@ impl<'a> VerbChange<'a> {
         }
         trial
             .apply(&proposal)
-            .map_err(|rejection| Refusal::rejected(self.what, &rejection))
+            .map_err(|rejection| crate::services::rpc::refusal::rejected(self.what, &rejection))
     }
 
     /// In a dry run, asks the servers that the primary would bring up to date how many of their files are at risk.

@@ -87,7 +87,10 @@ pub(crate) async fn force(
             reason: reason.to_owned(),
         }),
         Some(_) if reason.is_empty() || reason.chars().count() > REASON_MAX => {
-            return Err(Refusal::rejected(WHAT, &Rejection::ForceReason));
+            return Err(crate::services::rpc::refusal::rejected(
+                WHAT,
+                &Rejection::ForceReason,
+            ));
         }
         // To the cluster this is a first start, which keeps every file of the other server that differs.
         Some(_) => Command::ClaimFirst(ClaimFirst {

@@ -46,13 +46,8 @@ pub(super) async fn run(
     let (member, module) = (require_member(&daemon, WHAT)?, &request.module);
     let (state, outline) = newest_outline(&member, WHAT, module).await?;
     if state.farm(&outline.name).is_some() {
-        let farm = super::farms::Farm {
-            daemon: &daemon,
-            member: &member,
-            module: &outline.name,
-            author: &request.author,
-        };
-        return Box::pin(farm.match_servers(&outline, &request)).await;
+        let cluster = super::site::Cluster::new(&daemon, &member, &outline.name, &request.author);
+        return Box::pin(cluster.match_farm(&outline, &request)).await;
     }
     let (state, record) = newest_mirror(&member, WHAT, module).await?;
     let primary = record.primary.or_else(|| last_primary(&state, &record));

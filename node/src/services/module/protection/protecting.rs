@@ -1,35 +1,36 @@
-//! `skcli protect`.
+//! `skcli protect`: one flow for all kinds of workload, each of which only makes a [`Proposal`].
 //!
-//! The application runs untouched until the cluster state makes this server primary. The module's agent then restarts it, also after a
+//! The application runs untouched until the cluster state gives its server the module. The module's agent then restarts it, also after a
 //! crash or a power cut. A second run continues from what it finds.
 
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, InstallRequest, ModuleRequest, ProtectReply, ProtectRequest};
-use consensus::state::{MirrorRecord, ModuleName, Wanted};
-use module::unit_stem as stem;
+use consensus::state::{ClusterState, ModuleName, Outline, Wanted};
+use module::{Configuration, Mode};
+use operations::Runner;
 
-use super::farms::Farm;
-use super::module_request;
-use super::proposal::{Proposal, WHAT, require_approved};
-use super::runner::Runner;
-use crate::core::cluster::operation::{Operation, Step};
+use super::proposal::{Proposal, Report, WHAT};
+use super::site::Cluster;
+use super::{farms, guests, mirrors, unprotecting};
+use crate::core::cluster::farm_source::FarmSource;
+use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
+use crate::core::cluster::operation::{Step, View};
 use crate::daemon::Daemon;
-use crate::member::Member;
 use crate::services::module::control::start;
-use crate::services::module::setup::{config, install, uninstall};
+use crate::services::module::setup::install;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::lookup::{newest_state, require_member};
 use crate::services::rpc::refusal::Refusal;
 
-struct Run {
-    daemon: Arc<Daemon>,
-    member: Arc<Member>,
-    module: ModuleName,
-    address: Option<IpAddr>,
-    request: ProtectRequest,
+/// One `protect`.
+pub(super) struct Order {
+    pub(super) cluster: Cluster,
+    pub(super) request: ProtectRequest,
+    pub(super) address: Option<IpAddr>,
 }
 
 pub(super) async fn protect(
@@ -37,228 +38,234 @@ pub(super) async fn protect(
     mut request: ProtectRequest,
 ) -> Result<ProtectReply, Refusal> {
     let member = require_member(&daemon, WHAT)?;
-    if !request.vm.is_empty() {
-        return super::guests::protect(&daemon, &member, request).await;
-    }
-    let Some(first) = request.compose.first().or(request.units.first()) else {
+    let guest = guests::name_in(&request)?;
+    let service = request.compose.first().or(request.units.first());
+    let Some(first) = guest
+        .clone()
+        .or(service.map(|name| module::unit_stem(name).to_owned()))
+    else {
         return Err(Refusal::invalid(WHAT, "no unit is named").next("skcli protect"));
     };
     if request.module.is_empty() {
-        request.module =
-            stem(first).replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "-");
+        request.module = first.replace(
+            |sign: char| !sign.is_ascii_alphanumeric() && sign != '_',
+            "-",
+        );
     }
     let module: ModuleName = parse(WHAT, "module name", &request.module)
-        .map_err(|it| it.next("repeat the command with --name NAME"))?;
+        .map_err(|refusal| refusal.next("repeat the command with --name NAME"))?;
     let invalid = |_| {
         Refusal::invalid(WHAT, format!("{:?} is not an IP address", request.address))
             .next("repeat the command with a free address, such as --address 10.0.1.100")
     };
-    let address = (request.address != "none")
-        .then(|| request.address.parse().map_err(invalid))
-        .transpose()?;
-    if request.farm {
-        let author = request.author.clone();
-        let farm = Farm {
-            daemon: &daemon,
-            member: &member,
-            module: &module,
-            author: &author,
-        };
-        let lines = Box::pin(farm.protect(&mut request, address)).await?;
-        return Ok(ProtectReply {
-            module: request.module,
-            plan_digest: request.plan_digest,
-            change: Some(ChangeReply::new(lines, 0)),
-            is_farm: true,
-            has_containers: false,
-        });
-    }
-    let existing = newest_state(&member, WHAT)
-        .await?
-        .modules
-        .get(&module)
-        .cloned();
-    let mut run = Run {
-        daemon,
-        member,
-        module,
-        address,
+    let mut order = Order {
+        cluster: Cluster::new(&daemon, &member, &module, &request.author),
+        address: (guest.is_none() && request.address != "none")
+            .then(|| request.address.parse().map_err(invalid))
+            .transpose()?,
         request,
     };
-    let lines = run.continue_from(existing).await?;
+    let lines = Box::pin(order.run()).await?;
     Ok(ProtectReply {
-        module: run.request.module,
-        plan_digest: run.request.plan_digest,
+        is_farm: order.request.farm,
+        has_containers: !order.request.compose.is_empty(),
+        module: order.request.module,
+        plan_digest: order.request.plan_digest,
         change: Some(ChangeReply::new(lines, 0)),
-        is_farm: false,
-        has_containers: !run.request.compose.is_empty(),
     })
 }
 
-impl Run {
-    fn on(&self, server: &str) -> ModuleRequest {
-        module_request(&self.request.module, &self.request.author, server)
-    }
-
-    async fn continue_from(&mut self, existing: Option<MirrorRecord>) -> Result<Plan, Refusal> {
+impl Order {
+    /// Sets the digest of the plan in the request.
+    async fn run(&mut self) -> Result<Plan, Refusal> {
+        let Cluster {
+            daemon,
+            member,
+            module,
+            ..
+        } = &self.cluster;
+        let state = newest_state(member, WHAT).await?;
+        if let Some(plan) = Maintenance::of(&state).operations.get(module)
+            && plan.holds_application(&View::of(&state, module, plan.server))
+        {
+            let why = format!("an interrupted command for {module} is being completed or undone");
+            return Err(Refusal::not_now(WHAT, why).next("skcli status"));
+        }
+        let existing = state.outline(module);
         if let Some(record) = &existing {
-            self.require_same(record).await?;
-            if !record.in_sync.is_empty() {
-                return self.resume(record).await;
+            let package = self.cluster.package(WHAT, record).await?;
+            if let Some(lines) = guests::convert(self, &package).await? {
+                return Ok(lines);
+            }
+            let has_run = self.has_run(&state, record);
+            self.require_same(package.configuration(), has_run)?;
+            if has_run {
+                return self.resume(&state, record).await;
             }
         }
-        let proposal = Proposal::create(&self.member, &self.request, self.address).await?;
-        require_approved(&mut self.request, proposal.digest())?;
-        let mut plan = proposal.plan();
-        if existing.is_none() {
-            install::install(
-                &self.daemon,
-                InstallRequest {
-                    dry_run: true,
-                    ..proposal.installation.clone()
-                },
+        let mut proposal = self.propose().await?;
+        let digest = blake3::hash(proposal.approved.as_bytes()).to_string();
+        if !["", &digest].contains(&self.request.plan_digest.as_str()) {
+            return Err(Refusal::not_now(
+                WHAT,
+                "the servers have changed since the plan was shown",
             )
-            .await?;
-        } else if self.request.dry_run {
-            plan.push(Line::notice(format!(
-                "this replaces the module {}, which has never run",
-                self.module
-            )));
-        } else {
-            uninstall::uninstall(&self.daemon, self.on("")).await?;
+            .next(
+                "repeat the command; name a directory that is missing from the plan with --dir",
+            ));
+        }
+        self.request.plan_digest = digest;
+        match &existing {
+            None => {
+                let trial = InstallRequest {
+                    dry_run: true,
+                    ..proposal.preparation.installation.clone()
+                };
+                install::install(daemon, trial).await?;
+            }
+            Some(_) if self.request.dry_run => proposal.plan.push(Line::notice(format!(
+                "this replaces the module {module}, which has never run"
+            ))),
+            Some(record) => unprotecting::remove(&self.cluster, record, member.id()).await?,
         }
         if self.request.dry_run {
-            Ok(plan)
-        } else {
-            self.carry_out(proposal).await
+            return Ok(Plan::from_iter(
+                proposal.plan.into_iter().chain(proposal.report.risks),
+            ));
+        }
+        tracing::info!(%module, author = self.cluster.author, plan = ?proposal.plan.printed(), "protecting an application");
+        let mut runner = self
+            .cluster
+            .runner("protect", member.id(), None, proposal.steps);
+        runner.memory.preparation = Some(proposal.preparation);
+        carry_out(runner, proposal.report).await
+    }
+
+    async fn propose(&self) -> Result<Proposal, Refusal> {
+        match &self.request {
+            request if !request.vm.is_empty() => Box::pin(guests::propose(self)).await,
+            request if request.farm => Box::pin(farms::propose(self)).await,
+            _ => Box::pin(mirrors::propose(self)).await,
         }
     }
 
-    async fn require_same(&self, record: &MirrorRecord) -> Result<(), Refusal> {
-        let package = config::read_package(&self.member, WHAT, &record.package).await?;
-        let (request, module, known) = (&self.request, &self.module, package.configuration());
-        let has_paths = request.directories.iter().all(|it| {
-            known
-                .rfs
-                .directories
+    /// The source of a farm is the last server that `protect` starts.
+    fn has_run(&self, state: &ClusterState, record: &Outline) -> bool {
+        let me = self.cluster.member.id();
+        if let Some(mirror) = state.modules.get(&record.name) {
+            return !mirror.in_sync.is_empty();
+        }
+        FarmSource::of(state, &record.name).is_some_and(|source| {
+            source.server != me || record.hosts().all(|host| source.matched.contains(&host))
+        }) || record.wanted_on(me) == Wanted::Started
+    }
+
+    /// A module that has never run is replaced, so only its workload must be the same.
+    fn require_same(&self, known: &Configuration, has_run: bool) -> Result<(), Refusal> {
+        let (request, module) = (&self.request, &self.cluster.module);
+        let projects = known.compose.iter().flat_map(|compose| &compose.projects);
+        let has_workload = request.farm == (known.mode == Mode::Farm)
+            && request.vm == known.guest.as_ref().map_or("", |guest| &guest.name)
+            && request.units.iter().all(|unit| known.units.has(unit))
+            && request
+                .compose
                 .iter()
-                .any(|top| std::path::Path::new(it).starts_with(top))
-        }) && request.files.iter().all(|it| {
-            known
-                .matching
-                .files
+                .all(|name| projects.clone().any(|project| project == name));
+        let directories =
+            Vec::from_iter(known.rfs.directories.iter().chain(&known.matching.content));
+        let files = Vec::from_iter(&known.matching.files);
+        let are_below = |paths: &[String], tops: &[&PathBuf]| {
+            paths
                 .iter()
-                .any(|top| std::path::Path::new(it).starts_with(top))
-        });
-        let is_listed = |path: &String| {
-            known
-                .rfs
-                .directories
-                .iter()
-                .chain(&known.matching.files)
-                .any(|it| it == std::path::Path::new(path))
+                .all(|path| tops.iter().any(|top| Path::new(path).starts_with(top)))
         };
-        let has_excluded = request.local.iter().any(is_listed)
-            || request
+        let is_listed = |path: &String| {
+            directories
+                .iter()
+                .chain(&files)
+                .any(|top| *top == Path::new(path))
+        };
+        let has_options = are_below(&request.directories, &directories)
+            && are_below(&request.files, &files)
+            && !request.local.iter().any(is_listed)
+            && !request
                 .without
                 .iter()
-                .any(|it| known.units.names.contains(it));
-        if request.units.iter().all(|it| known.units.has(it))
-            && request.compose.iter().all(|name| {
-                known
-                    .compose
-                    .as_ref()
-                    .is_some_and(|it| it.projects.contains(name))
-            })
-            && (record.in_sync.is_empty()
-                || has_paths && !has_excluded && record.addresses == Vec::from_iter(self.address))
-        {
+                .any(|unit| known.units.names.contains(unit))
+            && (known.guest.is_some() || known.addresses() == Vec::from_iter(self.address));
+        if has_workload && (has_options || !has_run) {
             return Ok(());
         }
-        let why = format!("a module {module} exists, with other units, paths or addresses");
+        let why = format!(
+            "a module {module} exists, of another kind or with other units, paths or addresses"
+        );
         Err(Refusal::not_now(WHAT, why).next(format!(
             "repeat the command with --name NAME, or after: skcli unprotect {module}"
         )))
     }
 
-    async fn resume(&self, record: &MirrorRecord) -> Result<Plan, Refusal> {
+    async fn resume(&self, state: &ClusterState, record: &Outline) -> Result<Plan, Refusal> {
+        let (cluster, me, dry_run) = (
+            &self.cluster,
+            self.cluster.member.id(),
+            self.request.dry_run,
+        );
         if record
-            .servers
-            .iter()
-            .all(|it| record.wanted_on(*it) == Wanted::Started)
+            .hosts()
+            .all(|host| record.wanted_on(host) == Wanted::Started)
         {
+            let subject = if self.request.vm.is_empty() {
+                "application"
+            } else {
+                "guest"
+            };
             return Ok(Plan::from_iter([format!(
-                "the application is already protected as module {}",
-                self.module
+                "the {subject} is already protected as module {}",
+                record.name
             )]));
         }
         // An interrupted run has not seen the application start.
-        if let Some(standby) = record
-            .peer_of(self.member.id())
-            .filter(|it| !self.request.dry_run && record.unfilled.contains(it))
+        if let [standby] = &View::of(state, &record.name, me).others[..]
+            && standby.is_unfilled
+            && !dry_run
         {
-            start::start(&self.daemon, self.on("")).await?;
-            let runner = self.runner(
-                Some(record.installation),
+            start::start(&cluster.daemon, cluster.on("")).await?;
+            let runner = cluster.runner(
+                "protect",
+                me,
+                Some(record),
                 &[Step::AwaitStart, Step::StartPeer],
             );
-            return self.finish(runner, &self.member.name_of(standby)).await;
-        }
-        Ok(start::start(
-            &self.daemon,
-            ModuleRequest {
-                dry_run: self.request.dry_run,
-                ..self.on("*")
-            },
-        )
-        .await?
-        .into_plan())
-    }
-
-    fn runner(&self, installation: Option<u64>, steps: &[Step]) -> Runner {
-        let plan = Operation::new(
-            "protect",
-            &self.request.author,
-            self.member.id(),
-            installation,
-            steps,
-        );
-        Runner::new(&self.daemon, &self.member, &self.module, plan)
-    }
-
-    async fn carry_out(&self, proposal: Proposal) -> Result<Plan, Refusal> {
-        let (standby, risks) = (proposal.adjustment.target.name.clone(), proposal.risks());
-        let mut runner = self.runner(None, Step::PROTECT);
-        runner.memory.proposal = Some(proposal);
-        let mut lines = self.finish(runner, &standby).await?;
-        lines.extend(risks);
-        Ok(lines)
-    }
-
-    async fn finish(&self, mut runner: Runner, standby: &str) -> Result<Plan, Refusal> {
-        let result = runner.run(false).await;
-        if let Some(cause) = runner.plan.undoes {
-            result.map_err(|it| {
-                it.also(&format!(
-                    "this was to undo the protection, which failed: {cause}"
-                ))
-            })?;
-            let units = self.request.units.iter();
-            let log = Vec::from_iter(units.map(|it| format!("--unit={}*", stem(it))));
-            return Err(Refusal::failed(
-                "the application did not start as a module, and was restarted as before",
-                cause,
+            return carry_out(
+                runner,
+                mirrors::report(self, &state.name_of(standby.server)),
             )
-            .also(&format!("its units stay blocked on {standby}"))
-            .next(format!("journalctl -e {}", module::shell_words(&log)).trim_end()));
+            .await;
         }
-        result?;
-        let (server, module) = (self.member.name(), &self.module);
-        let mut lines = Plan::from_iter([format!(
-            "the application runs on {server} as module {module}, and {standby} is its standby"
-        )]);
-        lines.extend(self.address.map(|it| format!("point its clients to {it}")));
-        lines.extend(runner.memory.lines);
-        Ok(lines)
+        let request = ModuleRequest {
+            dry_run,
+            ..cluster.on("*")
+        };
+        Ok(start::start(&cluster.daemon, request).await?.into_plan())
+    }
+}
+
+async fn carry_out(mut runner: Runner<Cluster>, report: Report) -> Result<Plan, Refusal> {
+    match (runner.run(false).await, runner.memory.cause) {
+        (Ok(()), None) => Ok(Plan::from_iter(
+            report
+                .done
+                .into_iter()
+                .chain(runner.memory.lines)
+                .chain(report.risks),
+        )),
+        (Err(refusal), None) => Err(refusal),
+        (Ok(()), Some(cause)) => Err(Refusal::failed(report.undone, cause.why())
+            .also(&report.remains)
+            .next(report.diagnosis.as_deref().unwrap_or(cause.next_command()))),
+        (Err(refusal), Some(cause)) => Err(refusal.also(&format!(
+            "this was to undo the protection, which failed: {}",
+            cause.why()
+        ))),
     }
 }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::runner::{RETRY_AFTER, Runner, TURN, UNFINISHED};
-use crate::core::cluster::operation::{Operation, Step};
+use operations::{Site as _, UNFINISHED};
+
+use super::site::{Cluster, RETRY_AFTER, TURN};
+use crate::core::cluster::operation::Step;
 use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::services::module::setup::config;
@@ -40,16 +42,15 @@ async fn match_all(daemon: Arc<Daemon>, member: Arc<Member>, author: String) -> 
             && let Ok(package) = config::read_package(&member, UNFINISHED, &record.package).await
             && matching::of(package.configuration()).is_some()
         {
-            let plan = Operation::new(
+            let cluster = Cluster::new(&daemon, &member, module, &author);
+            let runner = cluster.runner(
                 "module match",
-                &author,
                 member.id(),
-                Some(record.installation),
+                Some(&record.outline()),
                 &[Step::Match],
             );
-            let mut runner = Runner::new(&daemon, &member, module, plan);
             // All are stored before the first one runs. A failure recurs below.
-            let _ = runner.store().await;
+            let _ = cluster.store(&runner.plan).await;
             runners.push((runner, module, state.name_of(peer)));
         }
     }

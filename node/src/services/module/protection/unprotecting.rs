@@ -1,22 +1,24 @@
 //! `skcli unprotect`.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, UnprotectRequest};
-use consensus::state::{ClusterState, MirrorRecord, ModuleName, ServerId};
+use consensus::state::{ClusterState, MirrorRecord, ModuleName, Outline, ServerId};
+use module::Configuration;
+use operations::Workload;
 
 use super::joined;
-use super::runner::Runner;
+use super::site::Cluster;
 use super::unblocking::unblock;
-use crate::core::cluster::operation::{Operation, Step};
+use crate::core::cluster::operation::Step;
 use crate::core::mirror::start_choice::last_primary;
 use crate::daemon::Daemon;
 use crate::membership::leave;
 use crate::services::cluster::join::host_name;
 use crate::services::module::control::copy_check;
-use crate::services::module::maintenance::is_up;
-use crate::services::module::setup::config;
+use crate::services::module::maintenance::{backup, is_up};
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_state, require_member};
@@ -35,45 +37,22 @@ pub(super) async fn unprotect(
     }
     let member = require_member(&daemon, WHAT)?;
     let state = newest_state(&member, WHAT).await?;
-    if let Some(record) = state.farm(&module) {
-        let farm = super::farms::Farm {
-            daemon: &daemon,
-            member: &member,
-            module: &module,
-            author: &request.author,
-        };
-        return Box::pin(farm.unprotect(&record.outline(), &request)).await;
-    }
-    let Some(record) = state.modules.get(&module) else {
+    let Some(record) = state.outline(&module) else {
         return unblock(daemon.paths.root(), member.name().as_str(), request).await;
     };
-    let package = config::read_package(&member, WHAT, &record.package).await?;
-    let units = &package.configuration().units;
-    let guest = package.configuration().guest.as_ref();
-    let compose = package.configuration().compose.as_ref();
-    if units.is_empty() && guest.is_none() && compose.is_none() {
-        return Err(no_units(&module));
-    }
-    let keeper = keeper(&state, record)?;
-    if let Some(keeper) = keeper {
-        copy_check::require(&daemon, &member, record, keeper, WHAT).await?;
-    }
-    let released = match guest {
-        Some(guest) => format!(
-            "the guest {} runs without Sidekick, with its files where they are now",
-            guest.name
-        ),
-        None if compose.is_some() => {
-            "the application and its containers run without Sidekick".to_owned()
-        }
-        None => format!("these units run without Sidekick: {}", joined(&units.names)),
+    let cluster = Cluster::new(&daemon, &member, &module, &request.author);
+    let package = cluster.package(WHAT, &record).await?;
+    let workload = Workload::of(module.as_str(), package.configuration());
+    let released = workload.when_released().ok_or_else(|| {
+        let why =
+            format!("{module} has no <systemd>, so its application cannot run without Sidekick");
+        Refusal::not_now(WHAT, why).next(format!("skcli module uninstall {module} --dry-run"))
+    })?;
+    let outcome = match state.modules.get(&module) {
+        Some(mirror) => of_mirror(&cluster, &state, mirror, package.configuration()).await?,
+        None => of_farm(&state, &record, member.id()),
     };
-    let steps = keeper.map(|it| {
-        format!(
-            "on {}, which has the newest data, {released}",
-            state.name_of(it)
-        )
-    });
+    let steps = outcome.place.map(|place| format!("on {place}, {released}"));
     let steps = steps
         .into_iter()
         .chain([format!("module {module} is uninstalled")]);
@@ -82,39 +61,106 @@ pub(super) async fn unprotect(
     } else {
         Line::info
     }));
-    lines.extend(remainder(&state, record, keeper, package.configuration()));
-    lines.extend(package.configuration().host_name_of_units().map(|name| Line::risk(format!("the application may find its data only on the host {name}; if it runs elsewhere, first run: skcli module switchover {module}"))));
+    lines.extend(outcome.remainder);
     if request.dry_run {
-        lines.push(Line::risk(format!(
-            "{}, and no longer survives the loss of its server",
-            if guest.is_some() {
-                "the guest pauses"
-            } else {
-                "the application restarts"
-            }
-        )));
+        lines.push(Line::risk(outcome.interruption));
         return Ok(ChangeReply::new(lines, record.epoch.0));
     }
-    let server = keeper.or(record.hosts().next()).unwrap_or(member.id());
-    let plan = Operation::new(
-        "unprotect",
-        &request.author,
-        server,
-        Some(record.installation),
-        Step::UNPROTECT,
-    );
-    Runner::new(&daemon, &member, &module, plan)
-        .run(false)
-        .await?;
+    remove(&cluster, &record, outcome.server).await?;
     Ok(ChangeReply::new(lines, 0))
 }
 
-pub(super) fn no_units(module: &ModuleName) -> Refusal {
-    Refusal::not_now(
-        WHAT,
-        format!("{module} has no <systemd>, so its application cannot run without Sidekick"),
-    )
-    .next(format!("skcli module uninstall {module} --dry-run"))
+/// Gives the application back, and uninstalls the module. In a mirror, `server` keeps it.
+pub(super) async fn remove(
+    cluster: &Cluster,
+    record: &Outline,
+    server: ServerId,
+) -> Result<(), Refusal> {
+    let steps = Step::removal(cluster.member.state().farm(&record.name).is_some());
+    cluster
+        .runner("unprotect", server, Some(record), steps)
+        .run(false)
+        .await
+}
+
+/// How an `unprotect` ends.
+struct Outcome {
+    /// It continues an interrupted plan.
+    server: ServerId,
+    /// Where the application runs afterwards; `None` if it has never run as a module.
+    place: Option<String>,
+    remainder: Vec<Line>,
+    interruption: String,
+}
+
+fn of_farm(state: &ClusterState, record: &Outline, me: ServerId) -> Outcome {
+    let (up, down): (Vec<_>, Vec<_>) = record.hosts().partition(|host| is_up(state, *host));
+    let mut remainder = Vec::from_iter(risk_of_addresses(&record.addresses, "one of the servers"));
+    remainder.extend(down.into_iter().map(|host| {
+        Line::advice(format!(
+            "{} is down, so its units stay blocked; run there: skcli unprotect {} --force",
+            state.name_of(host),
+            record.name
+        ))
+    }));
+    remainder.push(Line::info(
+        "remains: the settings and content on each server, which no longer follow",
+    ));
+    Outcome {
+        server: me,
+        place: Some(joined(up.into_iter().map(|host| state.name_of(host)))),
+        remainder,
+        interruption: "the application restarts on each server".to_owned(),
+    }
+}
+
+async fn of_mirror(
+    cluster: &Cluster,
+    state: &ClusterState,
+    record: &MirrorRecord,
+    configuration: &Configuration,
+) -> Result<Outcome, Refusal> {
+    let (module, keeper) = (&record.name, keeper(state, record)?);
+    let workload = Workload::of(module.as_str(), configuration);
+    let mut remainder = Vec::from_iter(backup::risk_of_removal(state, record));
+    if let Some(keeper) = keeper {
+        copy_check::require(&cluster.daemon, &cluster.member, record, keeper, WHAT).await?;
+        remainder.extend(risk_of_addresses(&record.addresses, &state.name_of(keeper)));
+    }
+    for server in record.hosts().filter(|host| Some(*host) != keeper) {
+        let (name, (guards, them)) = (state.name_of(server), workload.guards());
+        remainder.push(Line::advice(format!(
+            "remains on {name}: {guards}; to remove {them}, run there: skcli unprotect {module} --force"
+        )));
+        if keeper.is_some() && record.has_files() {
+            remainder.push(Line::info(format!(
+                "remains on {name}: a copy of {}, which is no longer updated",
+                joined(&record.directories)
+            )));
+        }
+    }
+    remainder.extend(workload.other_remains().map(Line::info));
+    remainder.extend(configuration.host_name_of_units().map(|name| Line::risk(format!("the application may find its data only on the host {name}; if it runs elsewhere, first run: skcli module switchover {module}"))));
+    Ok(Outcome {
+        server: keeper
+            .or(record.hosts().next())
+            .unwrap_or(cluster.member.id()),
+        place: keeper.map(|server| format!("{}, which has the newest data", state.name_of(server))),
+        remainder,
+        interruption: format!(
+            "{}, and no longer survives the loss of its server",
+            workload.interruption()
+        ),
+    })
+}
+
+fn risk_of_addresses(addresses: &[IpAddr], server: &str) -> Option<Line> {
+    (!addresses.is_empty()).then(|| {
+        Line::risk(format!(
+            "no server has the address {} any more: point the clients to {server}",
+            joined(addresses)
+        ))
+    })
 }
 
 /// The server with the newest data; `None` if the module has never run.
@@ -128,45 +174,4 @@ fn keeper(state: &ClusterState, record: &MirrorRecord) -> Result<Option<ServerId
         .next("skcli status")),
         keeper => Ok(keeper),
     }
-}
-
-fn remainder(
-    state: &ClusterState,
-    record: &MirrorRecord,
-    keeper: Option<ServerId>,
-    configuration: &module::Configuration,
-) -> Vec<Line> {
-    let has_guest = configuration.guest.is_some();
-    let guards = if has_guest {
-        "the hook that blocks its guest; to remove it"
-    } else if configuration.compose.is_some() {
-        "the drop-ins that keep its containers from starting at boot; to remove them"
-    } else {
-        "the drop-ins that block its units; to remove them"
-    };
-    let (module, mut lines) = (&record.name, Vec::new());
-    lines.extend(crate::services::module::maintenance::backup::risk_of_removal(state, record));
-    if let Some(keeper) = keeper.filter(|_| !record.addresses.is_empty()) {
-        lines.push(Line::risk(format!(
-            "no server has the address {} any more: point the clients to {}",
-            joined(&record.addresses),
-            state.name_of(keeper)
-        )));
-    }
-    for server in record.outline().hosts().filter(|it| Some(*it) != keeper) {
-        let name = state.name_of(server);
-        lines.push(Line::advice(format!(
-            "remains on {name}: {guards}, run there: skcli unprotect {module} --force"
-        )));
-        if keeper.is_some() && record.has_files() {
-            lines.push(Line::info(format!(
-                "remains on {name}: a copy of {}, which is no longer updated",
-                joined(&record.directories)
-            )));
-        }
-    }
-    if !has_guest {
-        lines.push(Line::info("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced"));
-    }
-    lines
 }

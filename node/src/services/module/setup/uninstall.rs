@@ -6,6 +6,7 @@ use api::plan::Line;
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::Command;
 use consensus::state::command::UninstallModule;
+use operations::Workload;
 
 use crate::daemon::Daemon;
 use crate::services::module::control::former_copies;
@@ -25,13 +26,7 @@ pub(crate) async fn uninstall(
     check_newest(&member, WHAT, &request.module, request.expected_epoch).await?;
     let record = require_module(&member, WHAT, &request.module).await?;
     let package = super::config::read_package(&member, WHAT, &record.package).await;
-    let has_guest = package
-        .as_ref()
-        .is_ok_and(|it| it.configuration().guest.is_some());
-    let has_containers = package
-        .as_ref()
-        .is_ok_and(|it| it.configuration().compose.is_some());
-    let has_units = package.is_ok_and(|it| !it.configuration().units.is_empty());
+    let workload = package.map(|package| Workload::of(&request.module, package.configuration()));
     let name = record.name;
     let mirror = member.state().modules.get(&name).cloned();
     let files = if mirror.is_some() {
@@ -54,8 +49,9 @@ pub(crate) async fn uninstall(
     );
     let warning = mirror.and_then(|mirror| former_copies::warning(&member, &mirror));
     lines.extend(warning.map(Line::risk));
-    lines.extend(has_units.then(|| Line::advice(format!("its units stay blocked; to unblock them on the server with the newest data, run there: skcli unprotect {name} --force"))));
-    lines.extend(has_containers.then(|| Line::advice(format!("its containers do not start at boot; to change that on the server with the newest data, run there: skcli unprotect {name} --force"))));
-    lines.extend(has_guest.then(|| Line::advice(format!("its guest stays blocked, and loses its saved memory; to unblock it, run on its last primary: skcli unprotect {name} --force"))));
+    let remains = workload.iter().flat_map(Workload::when_uninstalled);
+    lines.extend(
+        remains.map(|text| Line::advice(format!("{text}: skcli unprotect {name} --force"))),
+    );
     Ok(ChangeReply::new(lines, record.epoch.0))
 }
