@@ -58,22 +58,13 @@ pub(super) fn author_name(text: &str) -> Result<String, String> {
 
 /// Reads a number of seconds, which may end in s, m, h or d.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let factor = match unit {
-        "" | "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 86_400,
-        _ => return Err("expected a number, optionally with s, m, h or d".to_owned()),
-    };
-    let number = number
-        .parse::<u64>()
-        .ok()
-        .and_then(|number| number.checked_mul(factor));
-    number
-        .filter(|seconds| *seconds <= 30 * 86_400)
-        .ok_or_else(|| "expected a number, at most 30d".to_owned())
+    match module::duration(text, "s").filter(|time| time.subsec_nanos() == 0) {
+        None => Err("expected a number, optionally with s, m, h or d".to_owned()),
+        Some(time) if time.as_secs() > 30 * 86_400 => {
+            Err("expected a number, at most 30d".to_owned())
+        }
+        Some(time) => Ok(time.as_secs()),
+    }
 }
 
 #[cfg(test)]

@@ -74,6 +74,21 @@ impl Connection {
         Connection::over(first_hop, origin, proxies, trust).await
     }
 
+    /// Connects to a local daemon.
+    ///
+    /// # Errors
+    /// [`Step::Connect`].
+    #[cfg(unix)]
+    pub async fn unix(socket: &std::path::Path) -> Result<Connection, Error> {
+        let stream = tokio::net::UnixStream::connect(socket).await;
+        let failed = |cause| Step::Connect(socket.display().to_string()).failed(cause);
+        Ok(Connection {
+            stream: Box::new(stream.map_err(failed)?),
+            origin: Origin::new(false, "localhost", None),
+            forwarder: None,
+        })
+    }
+
     async fn over(
         first_hop: io::Result<TcpStream>,
         origin: &Origin,

@@ -11,8 +11,10 @@
 //! * A package may be hostile. So names, kinds, sizes and counts are all checked before the first byte is written, and every
 //!   path is resolved below one directory handle.
 
+pub mod accounts;
 mod configuration;
 mod connection;
+mod duration;
 mod edit;
 mod error;
 mod expression;
@@ -40,6 +42,7 @@ pub use configuration::{Guest, Matching, MoveMethod, Units, is_system_unit, unit
 pub use configuration::{NameUse, Names, ProbeProtocol};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};
+pub use duration::duration;
 pub use edit::{append, drill_of, with_drill};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
@@ -54,6 +57,9 @@ pub use position::Position;
 pub use redacted::Redacted;
 pub use shell::shell_words;
 pub use text::{declared_as_utf8, text_of};
+
+/// Enables the append-only file of a running Redis.
+pub const REDIS_REMEDY: &str = "redis-cli config set appendonly yes && redis-cli config rewrite";
 
 /// The first line of each configuration that `skcli protect` has written. The checkers that it wrote there follow the module.
 pub const CREATED_BY_PROTECT: &str = "<!-- Created by skcli protect. -->";

@@ -36,68 +36,51 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, ConfigError> {
     if bytes.len() > XML_BYTES_MAX {
         return fail(START, too_large());
     }
+    let label = declared(bytes).unwrap_or("UTF-8");
     let unsupported = |found: &str| {
-        let found = found.to_owned();
-        fail(START, Problem::Encoding { found })
+        fail(
+            START,
+            Problem::Encoding {
+                found: found.to_owned(),
+            },
+        )
     };
-    // Before the byte order marks: that of UTF-16 is the beginning of this one.
-    if matches!(
-        bytes,
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [_, 0, 0, 0, ..] | [0, 0, 0, _, ..]
-    ) {
-        return unsupported("UTF-32");
-    }
-    if let Some((encoding, length)) = Encoding::for_bom(bytes) {
-        return convert(bytes.get(length..).unwrap_or_default(), encoding);
-    }
-    match bytes {
-        [first, 0, ..] if *first != 0 => return convert(bytes, UTF_16LE),
-        [0, second, ..] if *second != 0 => return convert(bytes, UTF_16BE),
-        _ => {}
-    }
-    let Some(label) = declared(bytes) else {
-        return convert(bytes, UTF_8);
+    // XML 1.0, appendix F: the first character shows UTF-16 even without a mark.
+    let assumed = match (bytes, encoding_of(label)) {
+        ([1..=255, 0, ..], _) => UTF_16LE,
+        ([0, 1..=255, ..], _) => UTF_16BE,
+        (_, Some(encoding)) => encoding,
+        (_, None) => return unsupported(label),
     };
-    let Some(encoding) = encoding_of(label) else {
-        return unsupported(label);
+    let (text, encoding, is_damaged) = assumed.decode(bytes);
+    let at_first = |text: &str, is_wanted: fn(char) -> bool| {
+        Lines::of(text).position(text.find(is_wanted).unwrap_or(0))
     };
-    if encoding != UTF_8
-        && let Ok(text) = std::str::from_utf8(bytes)
-    {
-        return match text.find(|character: char| !character.is_ascii()) {
-            None => Ok(text.into()),
-            Some(offset) => {
-                let found = label.to_owned();
-                fail(
-                    Lines::of(text).position(offset),
-                    Problem::DeclaredWrongly { found },
-                )
-            }
-        };
+    match str::from_utf8(bytes) {
+        _ if text.chars().take(2).any(|character| character == '\0') => unsupported("UTF-32"),
+        Ok(utf8) if encoding != UTF_8 && encoding.is_ascii_compatible() && !utf8.is_ascii() => {
+            let found = label.to_owned();
+            fail(
+                at_first(utf8, |character| !character.is_ascii()),
+                Problem::DeclaredWrongly { found },
+            )
+        }
+        _ if !is_damaged => Ok(text),
+        _ if encoding == UTF_8 => fail(
+            at_first(&text, |character| character == char::REPLACEMENT_CHARACTER),
+            Problem::NotUtf8,
+        ),
+        _ => fail(
+            START,
+            Problem::Undecodable {
+                encoding: encoding.name(),
+            },
+        ),
     }
-    convert(bytes, encoding)
 }
 
 fn fail<T>(at: Position, problem: Problem) -> Result<T, ConfigError> {
     Err(ConfigError { at, problem })
-}
-
-fn convert<'a>(bytes: &'a [u8], encoding: &'static Encoding) -> Result<Cow<'a, str>, ConfigError> {
-    if encoding == UTF_8 {
-        return std::str::from_utf8(bytes).map(Cow::from).or_else(|error| {
-            let good = bytes.get(..error.valid_up_to()).unwrap_or_default();
-            let good = String::from_utf8_lossy(good);
-            fail(Lines::of(&good).position(good.len()), Problem::NotUtf8)
-        });
-    }
-    encoding
-        .decode_without_bom_handling_and_without_replacement(bytes)
-        .ok_or_else(|| ConfigError {
-            at: START,
-            problem: Problem::Undecodable {
-                encoding: encoding.name(),
-            },
-        })
 }
 
 /// The encoding that the XML declaration names.

@@ -4,15 +4,16 @@ mod alignment;
 mod renumber;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::Path;
-use std::{fmt, fs};
 
+pub use module::accounts::{Kind, Names};
+use program::Program;
 use serde::{Deserialize, Serialize};
 
 use crate::discovery::ListServices;
 use crate::logins::{self, PEOPLE, Privileges};
 use crate::processes::{self, Process};
-use crate::program::{command, query, run};
 use crate::systemd::is_among;
 use crate::{Result, tree};
 pub use alignment::{Alignment, Move};
@@ -26,27 +27,6 @@ const HARMLESS: [&str; 5] = [
     "chronyd",
     "rsyslog",
 ];
-
-/// The two kinds of account. Groups sort first, because a new user needs its group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Kind {
-    /// An entry of `/etc/group`.
-    Group,
-    /// An entry of `/etc/passwd`.
-    User,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Kind::Group => "group",
-            Kind::User => "user",
-        })
-    }
-}
-
-/// Accounts by name.
-pub type Names = BTreeSet<(Kind, String)>;
 
 /// A user or a group. It has no password.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -107,7 +87,10 @@ fn look_up(database: &str, keys: Vec<&str>) -> Result<String> {
     let mut found = String::new();
     for keys in keys.chunks(KEYS_MAX).filter(|_| !services.is_empty()) {
         let arguments = ["--service", &services.join(" "), "--", database];
-        found += &query(command("getent", &arguments).args(keys))?;
+        found += &Program::new("getent", &arguments)
+            .args(keys)
+            .expecting(&[0, 2])
+            .run()?;
     }
     Ok(found)
 }
@@ -304,14 +287,14 @@ pub(crate) fn ensure(root: &Path, account: &Account) -> Result<()> {
         account.groups.get(1..).unwrap_or_default().join(","),
     );
     let primary = account.groups.first().map_or("users", String::as_str);
-    let mut command = match (account.kind, exists) {
+    let command = match (account.kind, exists) {
         (Kind::Group, true) => return Ok(()),
-        (Kind::Group, false) => command("groupadd", &["--gid", &id]),
-        (Kind::User, true) => command(
+        (Kind::Group, false) => Program::new("groupadd", &["--gid", &id]),
+        (Kind::User, true) => Program::new(
             "usermod",
             &["--append", "--groups", &account.groups.join(",")],
         ),
-        (Kind::User, false) => command(
+        (Kind::User, false) => Program::new(
             "useradd",
             &[
                 "--system",
@@ -329,5 +312,6 @@ pub(crate) fn ensure(root: &Path, account: &Account) -> Result<()> {
             ],
         ),
     };
-    run(command.args(["--", &account.name])).map(drop)
+    command.args(["--", &account.name]).run()?;
+    Ok(())
 }

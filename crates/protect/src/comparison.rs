@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
-use crate::coverage::{Addition, Coverage, is_container};
+use crate::coverage::{Addition, Coverage, is_common_directory};
 use crate::packages::Manager;
 use crate::packages::manifest::{Programs, Settings};
 use crate::{Result, files, paths, tree};
@@ -80,7 +80,7 @@ impl ListGroups {
         let (coverage, search) = (self.0, Search::new()?);
         let (mut groups, mut pending) = (Groups::new(), vec![(PathBuf::from("/"), true)]);
         while let Some((path, is_directory)) = pending.pop() {
-            if is_directory && (is_container(&path) || coverage.has_part_of(&path)) {
+            if is_directory && (is_common_directory(&path) || coverage.has_part_of(&path)) {
                 let entries = Vec::from_iter(search.entries(&path).take(GROUPS_MAX + 1));
                 if entries.len() <= GROUPS_MAX {
                     pending.extend(entries.into_iter().filter(|it| {

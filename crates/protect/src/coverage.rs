@@ -60,21 +60,6 @@ const OUTGOING_MAIL: &str = "/etc/aliases /etc/aliases.db /etc/email-addresses /
 /// The modules and templates of 0.3 have left these local, without recording that.
 const FORMERLY_LOCAL: &str =
     "/etc/rancher /var/lib/cni /var/lib/kubelet /var/lib/php/sessions /var/lib/rancher";
-const SCRATCH_NAMES: &str = ".cache cache caches lock locks log logs run temp tmp";
-
-/// A word elsewhere in a name proves nothing: `check-out-17.pdf` and `run.csv` are data.
-fn is_scratch_file(name: &str) -> bool {
-    const KINDS: [&str; 5] = ["cache", "lock", "log", "pid", "tmp"];
-    const FURTHER_EXTENSIONS: [&str; 5] = ["err", "lck", "out", "sock", "temp"];
-    let name = name.to_lowercase();
-    // Rotation appends numbers and dates.
-    let mut parts = name
-        .split('.')
-        .map(|it| it.trim_end_matches(|it: char| !it.is_alphabetic()));
-    let stem = parts.next().and_then(|it| it.rsplit(['-', '_']).next());
-    stem.is_some_and(|it| KINDS.contains(&it))
-        || parts.any(|it| KINDS.contains(&it) || FURTHER_EXTENSIONS.contains(&it))
-}
 
 pub(crate) fn is_outgoing_mail(path: &Path) -> bool {
     OUTGOING_MAIL.split(' ').any(|it| path.starts_with(it))
@@ -117,7 +102,7 @@ pub fn is_transient(path: &Path) -> bool {
 }
 
 /// Whether the entries of this directory belong to different programs or people.
-pub(crate) fn is_container(path: &Path) -> bool {
+pub(crate) fn is_common_directory(path: &Path) -> bool {
     let (parent, name) = (tree::parent(path), tree::name(path));
     is_shared(path) && parent != Path::new("/home")
         || parent == Path::new("/usr")
@@ -227,21 +212,12 @@ impl Coverage {
     pub fn of_write(&self, file: &Path) -> Option<Addition> {
         let is_strict = self.matching.follows;
         let name = paths::beyond(file, &self.replicated);
-        let is_scratch = |path: &Path| {
-            path.iter().any(|it| {
-                SCRATCH_NAMES
-                    .split(' ')
-                    .any(|name| it.eq_ignore_ascii_case(name))
-            })
-        };
         let is_expendable = match file.strip_prefix("/var/cache") {
-            _ if !is_strict => {
-                paths::is_expendable(tree::parent(&name))
-                    || is_scratch_file(tree::name(file))
-                    || FORMERLY_LOCAL.split(' ').any(|it| file.starts_with(it))
+            Ok(rest) if is_strict => paths::is_in_scratch_directory(rest),
+            _ => {
+                paths::is_expendable(&name)
+                    || !is_strict && FORMERLY_LOCAL.split(' ').any(|top| file.starts_with(top))
             }
-            Ok(rest) => is_scratch(rest),
-            Err(_) => is_scratch(&name) || is_scratch_file(tree::name(file)),
         };
         if is_expendable
             || tree::is_below(file, &self.matching.ignored)
@@ -274,7 +250,7 @@ impl Coverage {
 
     /// The largest directory around `directory` that holds nothing else of the module or of other programs.
     pub fn addition(&self, directory: &Path) -> Option<Addition> {
-        if is_container(directory)
+        if is_common_directory(directory)
             || is_of_server(directory)
             || self.replicated.iter().any(|it| it.starts_with(directory))
         {

@@ -7,6 +7,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use module::REDIS_REMEDY;
 use module::template::Family;
 use serde::{Deserialize, Serialize};
 
@@ -169,9 +170,6 @@ pub(crate) fn redis_has_keys(process: &Process) -> bool {
         query(it.0).map_or(true, |it| it.contains("keys=") || it.starts_with('-'))
     })
 }
-
-/// Enables the append-only file of a running Redis.
-pub const REDIS_REMEDY: &str = "redis-cli config set appendonly yes && redis-cli config rewrite";
 
 /// Whether a process with this name is a Redis server.
 pub fn is_redis(program: &str) -> bool {

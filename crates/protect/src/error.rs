@@ -28,6 +28,12 @@ impl Error {
     }
 }
 
+impl From<program::Error> for Error {
+    fn from(error: program::Error) -> Error {
+        Error::new(error.to_string(), "")
+    }
+}
+
 pub(crate) trait Context<T> {
     fn at(self, action: &str, path: impl AsRef<Path>) -> Result<T>;
 }

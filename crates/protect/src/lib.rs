@@ -27,7 +27,6 @@ mod packages;
 pub mod paths;
 mod processes;
 pub mod profile;
-mod program;
 mod search;
 pub mod selinux;
 pub mod standby;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::Result;
-use crate::program::{command, query};
+use program::Program;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Manager {
@@ -46,9 +46,10 @@ impl Manager {
                         Path::new("/").join(path.strip_prefix("/usr").unwrap_or(path)),
                     ]
                 };
-                let text = query(
-                    command("dpkg-query", &["--search", "--"]).args(paths.iter().flat_map(names)),
-                )?;
+                let text = Program::new("dpkg-query", &["--search", "--"])
+                    .args(paths.iter().flat_map(names))
+                    .expecting(&[0, 1])
+                    .run()?;
                 let lines = text
                     .lines()
                     .filter(|it| !it.contains("diversion "))
@@ -74,8 +75,10 @@ impl Manager {
             Manager::Rpm => {
                 let mut owners = BTreeMap::new();
                 for path in paths {
-                    let text =
-                        query(command("rpm", &["-qf", "--qf", "%{NAME}\t", "--"]).arg(path))?;
+                    let text = Program::new("rpm", &["-qf", "--qf", "%{NAME}\t", "--"])
+                        .arg(path)
+                        .expecting(&[0, 1])
+                        .run()?;
                     owners.extend(text.rsplit_once('\t').map(|(names, _)| {
                         (path.clone(), names.split('\t').map(str::to_owned).collect())
                     }));
@@ -89,14 +92,14 @@ impl Manager {
     /// The installed packages that are built from the same sources as `packages`.
     pub(crate) fn siblings(self, packages: &BTreeSet<String>) -> Result<BTreeSet<String>> {
         let text = match self {
-            Manager::Dpkg => query(&mut command(
+            Manager::Dpkg => Program::new(
                 "dpkg-query",
                 &["--show", "--showformat=${Package} ${source:Package}\n"],
-            ))?,
-            Manager::Rpm => query(&mut command(
-                "rpm",
-                &["-qa", "--qf", "%{NAME} %{SOURCERPM}\n"],
-            ))?,
+            )
+            .run()?,
+            Manager::Rpm => {
+                Program::new("rpm", &["-qa", "--qf", "%{NAME} %{SOURCERPM}\n"]).run()?
+            }
             Manager::Unknown => String::new(),
         };
         let all = text.lines().filter_map(|it| it.split_once(' '));
@@ -113,8 +116,12 @@ impl Manager {
 
     pub(crate) fn files(self, package: &str) -> Result<Vec<PathBuf>> {
         let text = match self {
-            Manager::Dpkg => query(&mut command("dpkg-query", &["--listfiles", "--", package]))?,
-            Manager::Rpm => query(&mut command("rpm", &["-ql", "--", package]))?,
+            Manager::Dpkg => Program::new("dpkg-query", &["--listfiles", "--", package])
+                .expecting(&[0, 1])
+                .run()?,
+            Manager::Rpm => Program::new("rpm", &["-ql", "--", package])
+                .expecting(&[0, 1])
+                .run()?,
             Manager::Unknown => String::new(),
         };
         Ok(text
@@ -126,23 +133,22 @@ impl Manager {
 
     /// The release series of those `packages` that are installed.
     pub(crate) fn versions(self, packages: &BTreeSet<String>) -> Result<BTreeMap<String, String>> {
-        let mut command = match self {
+        let query = match self {
             _ if packages.is_empty() => return Ok(BTreeMap::new()),
             Manager::Unknown => return Ok(BTreeMap::new()),
-            Manager::Dpkg => command(
-                "dpkg-query",
-                &[
-                    "--show",
-                    "--showformat=${db:Status-Status} ${Package} ${source:Upstream-Version}\n",
-                    "--",
-                ],
-            ),
-            Manager::Rpm => command(
+            // 1: a package is unknown.
+            Manager::Dpkg => {
+                const FORMAT: &str = "${db:Status-Status} ${Package} ${source:Upstream-Version}\n";
+                Program::new("dpkg-query", &["--show", "--showformat", FORMAT, "--"])
+                    .expecting(&[0, 1])
+            }
+            // Without -a, rpm exits alike for an unknown package and for a damaged database.
+            Manager::Rpm => Program::new(
                 "rpm",
-                &["-q", "--qf", "installed %{NAME} %{VERSION}\n", "--"],
+                &["-qa", "--qf", "installed %{NAME} %{VERSION}\n", "--"],
             ),
         };
-        let text = query(command.args(packages))?;
+        let text = query.args(packages).run()?;
         let installed = text
             .lines()
             .filter_map(|it| it.strip_prefix("installed ")?.split_once(' '));

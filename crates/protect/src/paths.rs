@@ -6,10 +6,9 @@ use std::path::{Component, Path, PathBuf};
 const SYSTEM: [&str; 9] = [
     "/bin", "/sbin", "/lib", "/lib64", "/usr", "/etc", "/dev", "/proc", "/sys",
 ];
-/// A path with one of these words is expendable.
-const EXPENDABLE: [&str; 14] = [
-    "log", "logs", "cache", "caches", "tmp", "temp", "run", "lock", "locks", "lck", "pid", "sock",
-    "out", "err",
+/// Everything in a directory with one of these names is expendable.
+const SCRATCH_DIRECTORIES: [&str; 10] = [
+    ".cache", "cache", "caches", "lock", "locks", "log", "logs", "run", "temp", "tmp",
 ];
 
 /// As in Linux.
@@ -33,13 +32,33 @@ pub(crate) fn beyond(path: &Path, mirrored: &[PathBuf]) -> PathBuf {
     path.iter().skip(shared.max().unwrap_or(0)).collect()
 }
 
-/// Whether the name of `path` marks it as a log, a cache or a temporary file.
+/// Whether the name of `path` marks it as a log, a cache or a temporary file. The plan, the watcher and the status all ask here.
 pub(crate) fn is_expendable(path: &Path) -> bool {
-    path.iter().any(|name| {
-        let name = name.to_string_lossy().to_lowercase();
-        name.split(|it: char| !it.is_alphabetic())
-            .any(|word| EXPENDABLE.contains(&word))
+    is_in_scratch_directory(path) || is_scratch_file(crate::tree::name(path))
+}
+
+/// The part of [`is_expendable`] that holds even where programs name their data like a cache.
+pub(crate) fn is_in_scratch_directory(path: &Path) -> bool {
+    let mut names = path.iter();
+    names.any(|name| {
+        SCRATCH_DIRECTORIES
+            .iter()
+            .any(|scratch| name.eq_ignore_ascii_case(scratch))
     })
+}
+
+/// A word elsewhere in a name proves nothing: `check-out-17.pdf` and `run.csv` are data.
+fn is_scratch_file(name: &str) -> bool {
+    const KINDS: [&str; 5] = ["cache", "lock", "log", "pid", "tmp"];
+    const FURTHER_EXTENSIONS: [&str; 5] = ["err", "lck", "out", "sock", "temp"];
+    let name = name.to_lowercase();
+    // Rotation appends numbers and dates.
+    let mut parts = name
+        .split('.')
+        .map(|part| part.trim_end_matches(|sign: char| !sign.is_alphabetic()));
+    let stem = parts.next().and_then(|stem| stem.rsplit(['-', '_']).next());
+    stem.is_some_and(|word| KINDS.contains(&word))
+        || parts.any(|part| KINDS.contains(&part) || FURTHER_EXTENSIONS.contains(&part))
 }
 
 /// Whether a file system of this type keeps data on this server alone. Accessing another one may block.
@@ -131,6 +150,38 @@ mod tests {
         ] {
             let real = real_as_far_as_local(&top.join(path), &mirrored, &[]);
             assert_eq!(real, top.join(expected), "{path}");
+        }
+    }
+
+    #[test]
+    fn the_plan_and_the_watcher_agree_on_what_is_expendable() {
+        let mut coverage = crate::coverage::Coverage::default();
+        coverage.matching.follows = true;
+        for (path, expected) in [
+            ("/srv/shop/run.csv", false),
+            ("/srv/shop/check-out-17.pdf", false),
+            ("/srv/shop/log-cabin.jpg", false),
+            ("/srv/shop/logs.db", false),
+            ("/srv/shop/out/1.xml", false),
+            ("/srv/test-run/results", false),
+            ("/srv/blog/posts", false),
+            ("/srv/shop/run/state", true),
+            ("/srv/shop/Logs/today", true),
+            ("/srv/shop/.cache/a", true),
+            ("/srv/shop/error.log", true),
+            ("/srv/shop/access_log.2027-01-03.txt", true),
+            ("/srv/shop/a.LOG-20270103.gz", true),
+            ("/srv/shop/nohup.out", true),
+            ("/srv/shop/LOCK", true),
+            ("/srv/shop/shop.pid", true),
+        ] {
+            let path = Path::new(path);
+            let verdicts = [
+                is_expendable(path),
+                !is_data(path, &[]),
+                coverage.of_write(path).is_none(),
+            ];
+            assert_eq!(verdicts, [expected; 3], "{path:?}");
         }
     }
 

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use open_files::Descriptor;
 use procfs_core::net::{TcpNetEntries, TcpNetEntry, TcpState, UdpNetEntries};
 use procfs_core::{ExplicitSystemInfo, FromReadSI};
 
@@ -91,48 +92,35 @@ impl Process {
 
     /// Its mapped files, and whether each is a shared mapping that it can write to.
     pub(crate) fn mapped(&self) -> BTreeSet<(PathBuf, bool)> {
-        let entry = |line: &str| {
-            Some((
-                line[line.find('/')?..].into(),
-                line.split(' ').nth(1) == Some("rw-s"),
-            ))
-        };
-        self.read("maps").lines().filter_map(entry).collect()
+        let text = self.read("maps");
+        let mappings = open_files::mappings(&text);
+        mappings
+            .map(|mapping| (mapping.path.to_owned(), mapping.is_written))
+            .collect()
     }
 
-    /// Each descriptor with its target.
-    fn descriptors(&self) -> impl Iterator<Item = (PathBuf, PathBuf)> {
-        tree::children(&self.directory.join("fd"))
-            .into_iter()
-            .filter_map(|link| fs::read_link(&link).ok().map(|target| (link, target)))
+    fn descriptors(&self) -> impl Iterator<Item = Descriptor> + use<> {
+        open_files::descriptors(self.id).into_iter().flatten()
     }
 
     /// The inodes of its sockets.
     fn sockets(&self) -> impl Iterator<Item = u64> {
-        self.descriptors().filter_map(|(_, target)| {
-            target
-                .to_str()?
-                .strip_prefix("socket:[")?
-                .strip_suffix(']')?
-                .parse()
-                .ok()
-        })
+        self.descriptors()
+            .filter_map(|descriptor| descriptor.socket())
     }
 
     /// The regular files that it can write to, each with whether that is its standard output or error.
     pub(crate) fn written(&self) -> Vec<(PathBuf, bool)> {
-        // The mode of the link is the mode in which the file is open.
-        let open = self
-            .descriptors()
-            .filter(|(link, _)| fs::symlink_metadata(link).is_ok_and(|it| it.mode() & 0o200 != 0));
-        let open = open.map(|(link, target)| (target, matches!(tree::name(&link), "1" | "2")));
-        let mapped = self
-            .mapped()
-            .into_iter()
-            .filter(|it| it.1)
-            .map(|it| (it.0, false));
+        let is_writable = |descriptor: &Descriptor| {
+            descriptor.target.is_absolute()
+                && matches!(descriptor.opening(), Ok(Some(opening)) if opening.is_writable)
+        };
+        let open = self.descriptors().filter(is_writable);
+        let open = open.map(|descriptor| (descriptor.target, matches!(descriptor.number, 1 | 2)));
+        let mapped = self.mapped().into_iter();
+        let mapped = mapped.filter_map(|(path, is_written)| is_written.then_some((path, false)));
         open.chain(mapped)
-            .filter(|(path, _)| path.is_absolute() && path.is_file())
+            .filter(|(path, _)| path.is_file())
             .collect()
     }
 
@@ -222,7 +210,10 @@ pub(crate) fn require_unused(
         let current = process
             .link("cwd")
             .map(|it| (process.directory.join("cwd"), it));
-        let mut used = process.descriptors().chain(current);
+        let open = process.descriptors();
+        let mut used = open
+            .map(|descriptor| (descriptor.link(), descriptor.target))
+            .chain(current);
         if let Some((_, path)) = used.find(|(link, path)| {
             tree::is_below(path, directories) && identity(link) == identity(path)
         }) {

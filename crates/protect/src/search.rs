@@ -1,4 +1,5 @@
-//! Before the watcher has started, and where it is blind, the owner of a file tells who has written it. That says nothing about root.
+//! Searches for files that an application has written without the watcher seeing it, as before the watcher started. A file counts if one
+//! of the application's accounts owns it, so this cannot find the files of an application that runs as root.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, Metadata};

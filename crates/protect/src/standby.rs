@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use program::Program;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{self, Account, Renumber};
@@ -13,7 +14,6 @@ use crate::error::{Context as _, Error, Result};
 use crate::fallback::starts::{self, Digest};
 use crate::files::{Apply, CopyTask as _, Local, Update};
 use crate::guard::Guard;
-use crate::program::{command, run};
 use crate::systemd::{Systemd, Unit, is_among};
 use crate::{databases, processes, tree};
 
@@ -251,7 +251,9 @@ impl Adjust {
             .keys()
             .filter(|it| it.starts_with("/etc/tmpfiles.d"))
         {
-            run(command("systemd-tmpfiles", &["--create", "--prefix=/run"]).arg(rules))?;
+            Program::new("systemd-tmpfiles", &["--create", "--prefix=/run"])
+                .arg(rules)
+                .run()?;
         }
         Ok(())
     }

@@ -5,15 +5,9 @@ use std::path::Path;
 pub(crate) use systemd::{Unit, is_among};
 use systemd::{stop_order, wait};
 
-use crate::{Error, Result};
+use crate::Result;
 
 pub(crate) struct Systemd(systemd::Systemd);
-
-impl From<systemd::Error> for Error {
-    fn from(error: systemd::Error) -> Error {
-        Error::new(error.to_string(), "")
-    }
-}
 
 impl Systemd {
     pub(crate) fn of(root: &Path) -> Systemd {

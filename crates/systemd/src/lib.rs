@@ -5,29 +5,15 @@
 mod unit;
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::process::Command;
+pub use program::Error;
+use program::Program;
 pub use unit::{Unit, is_among, stop_order};
 
 /// That of `systemctl` for a D-Bus call is 25 s, but it waits longer for its connection.
 const QUERY_DEADLINE: Duration = Duration::from_secs(30);
 const NO_UNITS: &[&str] = &[];
-
-/// Why a call has failed.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The program did not start.
-    #[error("could not run {0}: {1}")]
-    NotRun(&'static str, std::io::Error),
-    /// The program, and the first line of its error message.
-    #[error("{0}: {1}")]
-    Failed(&'static str, String),
-    /// The deadline has passed.
-    #[error("systemd did not respond within {0:?}")]
-    TimedOut(Duration),
-}
 
 /// The result of a call.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -158,48 +144,18 @@ impl Systemd {
         units: &[impl AsRef<str>],
     ) -> Result<String> {
         let [merged, split] = ["usr/bin", "bin"].map(|it| self.root.join(it).join(program));
-        let mut command = Command::new(if merged.exists() { merged } else { split });
-        command
-            .args(arguments)
+        Program::new(if merged.exists() { merged } else { split }, arguments)
             .args(units.first().map(|_| "--"))
-            .args(units.iter().map(|it| it.as_ref().replace("@.", "@*.")))
-            .stdin(Stdio::null())
-            .env_clear()
-            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
-            .kill_on_drop(true);
-        let deadline = self.deadline.unwrap_or(Duration::MAX);
-        let output = tokio::time::timeout(deadline, command.output())
+            .args(units.iter().map(|unit| unit.as_ref().replace("@.", "@*.")))
+            .within(self.deadline.unwrap_or(Duration::MAX))
+            .output()
             .await
-            .map_err(|_| Error::TimedOut(deadline))?
-            .map_err(|error| Error::NotRun(program, error))?;
-        if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-        }
-        let message = match String::from_utf8_lossy(&output.stderr).lines().next() {
-            Some(line) => line.trim_end_matches('.').to_owned(),
-            None => output.status.to_string(),
-        };
-        Err(Error::Failed(program, message))
     }
 }
 
-/// Waits for `call` in synchronous code. It uses a thread of its own, because the caller's may belong to a runtime.
+/// Waits for `call` in synchronous code.
 pub fn wait<T: Send>(call: impl Future<Output = Result<T>> + Send) -> Result<T> {
-    let not_run = |error| Error::NotRun("systemctl", error);
-    let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        runtime.map_err(not_run)?.block_on(call)
-    };
-    std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new()
-            .spawn_scoped(scope, run)
-            .map_err(not_run)?;
-        thread
-            .join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+    program::wait(call).map_err(|error| Error::NotRun("systemctl".to_owned(), error))?
 }
 
 #[cfg(test)]
@@ -222,6 +178,6 @@ mod tests {
                 .within(Duration::from_millis(50))
                 .control(&["-c", "exec sleep 60"], NO_UNITS),
         );
-        assert!(matches!(hung, Err(Error::TimedOut(_))));
+        assert!(matches!(hung, Err(Error::TimedOut(..))));
     }
 }

@@ -3,12 +3,11 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::process::Command;
+use program::Program;
 
 use super::Daemon;
 
@@ -41,31 +40,12 @@ pub(crate) async fn replacement() -> Result<Option<String>, String> {
     if running.is_some() && running == file(installed()) {
         return Ok(None);
     }
-    let said = output(installed(), &["--version"], ANSWER_DEADLINE).await?;
+    let query = Program::new(installed(), &["--version"]).within(ANSWER_DEADLINE);
+    let said = query.output().await.map_err(|error| error.to_string())?;
     match said.trim().strip_prefix("sknode ") {
         Some(version) if version.len() <= 64 => Ok(Some(version.to_owned())),
         Some(_) | None => Err(format!("{} reports no version", installed().display())),
     }
-}
-
-async fn output(program: &Path, arguments: &[&str], deadline: Duration) -> Result<String, String> {
-    let typed = format!("{} {}", program.display(), arguments.join(" "));
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    let ended = tokio::time::timeout(deadline, command.output()).await;
-    let ended = ended.map_err(|_| format!("{typed} does not exit"))?;
-    let ended = ended.map_err(|error| format!("{typed} cannot run: {error}"))?;
-    let said = String::from_utf8_lossy(&ended.stdout);
-    if ended.status.success() {
-        return Ok(said.into_owned());
-    }
-    let complaint = String::from_utf8_lossy(&ended.stderr);
-    let first = complaint.lines().chain(said.lines()).next();
-    let first: String = first.unwrap_or_default().chars().take(200).collect();
-    Err(format!("{typed} exited with {}: {first}", ended.status))
 }
 
 impl Daemon {

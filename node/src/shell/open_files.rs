@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use mountinfo::Mount;
+use open_files::{if_present, target_of};
 use procfs_core::FromRead as _;
 use procfs_core::process::Stat;
 use rustix::fs::{Mode, OFlags};
-use rustix::io::Errno;
 
 /// The kernel counts the start of a process in these.
 const TICKS_PER_S: u64 = 100;
@@ -199,22 +199,6 @@ pub fn find_bypass(directory: &Path, root: BorrowedFd<'_>) -> io::Result<Option<
         }
     }
     Ok(None)
-}
-
-/// `None` when the process or its descriptor is gone, or the kernel denies even root access to it, which no retry would change.
-fn if_present<T>(read: io::Result<T>) -> io::Result<Option<T>> {
-    match read.as_ref().err().and_then(Errno::from_io_error) {
-        Some(Errno::NOENT | Errno::SRCH | Errno::INVAL | Errno::ACCESS | Errno::PERM) => Ok(None),
-        _ => read.map(Some),
-    }
-}
-
-/// The target of a link in `/proc`. `None` also for a path that is too long, with which any user could otherwise block every module.
-fn target_of(link: impl AsRef<Path>) -> io::Result<Option<PathBuf>> {
-    match fs::read_link(link) {
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::NAMETOOLONG) => Ok(None),
-        target => if_present(target),
-    }
 }
 
 /// All processes but this one.
@@ -411,19 +395,12 @@ fn has_open(
     wanted: &FileSystemPlace,
     access: Access,
 ) -> io::Result<bool> {
-    for descriptor in fs::read_dir(format!("/proc/{process}/fd"))? {
-        let descriptor = descriptor?;
-        // Sockets, pipes and the like have no path.
-        let Some(target) = target_of(descriptor.path())?.filter(|it| it.is_absolute()) else {
-            continue;
-        };
-        let number = descriptor.file_name();
-        let about = Path::new("/proc").join(process).join("fdinfo").join(number);
-        let about = if_present(fs::read(about))?.unwrap_or_default();
-        let about = String::from_utf8_lossy(&about);
-        let place = mount_of(&about).and_then(|mount| mounts.place(&target, Some(mount)));
-        if place.is_some_and(|place| wanted.holds(&place))
-            && (access == Access::Any || is_for_writing(&about))
+    for descriptor in open_files::descriptors(process.parse().map_err(io::Error::other)?)? {
+        if descriptor.target.is_absolute()
+            && let Some(opening) = descriptor.opening()?
+            && (access == Access::Any || opening.is_writable)
+            && let Some(place) = mounts.place(&descriptor.target, Some(opening.mount))
+            && wanted.holds(&place)
         {
             return Ok(true);
         }
@@ -442,45 +419,17 @@ fn has_mapped(process: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> io::R
 
 /// True when the process can write to the file through a shared mapping, which works even after its descriptor was closed.
 fn is_mapped(mappings: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> bool {
-    mappings.lines().any(|line| {
-        // Addresses, rights, offset, device, inode, path.
-        let is_written = line.split(' ').nth(1) == Some("rw-s");
-        let path = line.find('/').filter(|_| is_written).map(|at| &line[at..]);
-        path.map(Path::new).is_some_and(|path| {
-            let is_visible = mounts
-                .place(path, None)
-                .is_some_and(|place| wanted.holds(&place));
-            is_visible
-                || device_of_mapping(line) == Some(wanted.device)
-                    && mounts.may_lead_to(path, wanted)
-        })
+    let mut written = open_files::mappings(mappings).filter(|mapping| mapping.is_written);
+    written.any(|mapping| {
+        let place = mounts.place(mapping.path, None);
+        place.is_some_and(|place| wanted.holds(&place))
+            || mapping.device == wanted.device && mounts.may_lead_to(mapping.path, wanted)
     })
 }
 
-fn device_of_mapping(line: &str) -> Option<(u32, u32)> {
-    let (major, minor) = line.split(' ').nth(3)?.split_once(':')?;
-    let number = |hex| u32::from_str_radix(hex, 16).ok();
-    Some((number(major)?, number(minor)?))
-}
-
 fn mount_of_own(descriptor: BorrowedFd<'_>) -> io::Result<u64> {
-    let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", descriptor.as_raw_fd()))?;
-    mount_of(&about).ok_or_else(|| io::ErrorKind::InvalidData.into())
-}
-
-/// The mount through which a descriptor was opened, from its `fdinfo`.
-fn mount_of(about: &str) -> Option<u64> {
-    let line = about
-        .lines()
-        .find_map(|line| line.strip_prefix("mnt_id:"))?;
-    line.trim().parse().ok()
-}
-
-/// True when the descriptor with this `fdinfo` was opened for writing. The flags are octal, and the lowest two bits say it.
-fn is_for_writing(about: &str) -> bool {
-    let flags = about.lines().find_map(|line| line.strip_prefix("flags:"));
-    let flags = flags.and_then(|flags| u64::from_str_radix(flags.trim(), 8).ok());
-    flags.is_some_and(|flags| flags & 0b11 != 0)
+    let opening = open_files::opening(std::process::id(), descriptor.as_raw_fd().unsigned_abs())?;
+    Ok(opening.ok_or(io::ErrorKind::InvalidData)?.mount)
 }
 
 /// The unit in the text of `/proc/PID/cgroup`.

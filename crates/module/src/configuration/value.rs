@@ -9,16 +9,6 @@ use std::time::Duration;
 /// Longest duration of the language: nothing in a cluster waits a year.
 const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Units of a duration, in microseconds.
-const UNITS: &[(&str, u64)] = &[
-    ("us", 1),
-    ("ms", 1_000),
-    ("s", 1_000_000),
-    ("m", 60_000_000),
-    ("h", 3_600_000_000),
-    ("d", 86_400_000_000),
-];
-
 /// The text of an attribute, macros expanded, and where it stands.
 pub(super) struct Value {
     pub(super) text: String,
@@ -96,33 +86,18 @@ impl Value {
 
     /// As `duration`, but a plain zero is allowed.
     pub(super) fn duration_or_zero(&self, native: &'static str) -> Result<Duration, ConfigError> {
-        let digits = self.text.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, unit) = self.text.split_at(digits);
-        let unit = if unit.is_empty() { native } else { unit };
         let wrong = || self.wrong(format!("a duration, {}", forms(native)));
-        let number: u64 = number.parse().map_err(|_| wrong())?;
-        let micros = micros_of(unit)
-            .and_then(|unit| number.checked_mul(unit))
-            .ok_or_else(wrong)?;
-        let duration = Duration::from_micros(micros);
+        let duration = crate::duration(&self.text, native).ok_or_else(wrong)?;
         if duration > DURATION_MAX {
             return Err(self.wrong("a duration of at most 365d"));
         }
-        let native_micros = micros_of(native).unwrap_or(1);
         // Rounded as SafeKit does: half a unit counts as one.
-        let is_lost = micros > 0 && micros.saturating_mul(2) < native_micros;
+        let is_lost = !duration.is_zero() && Some(duration * 2) < crate::duration("1", native);
         if is_lost {
             return Err(self.wrong(format!("a duration that does not round to 0{native}")));
         }
         Ok(duration)
     }
-}
-
-fn micros_of(unit: &str) -> Option<u64> {
-    UNITS
-        .iter()
-        .find(|(name, _)| *name == unit)
-        .map(|(_, micros)| *micros)
 }
 
 fn forms(native: &str) -> String {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::peer::v1::Owner;
 use consensus::state::{ClusterState, ServerId};
-use protect::accounts::{Kind, Names};
+use module::accounts::{Kind, Names};
 use serde::{Deserialize, Serialize};
 
 use super::maintenance::JsonDocument;

@@ -13,7 +13,7 @@ use api::console::v1::EvidenceView;
 use api::health::{Condition, State};
 use api::peer::v1::{ModuleProbes, ProbeOutcome, ProbeResult, ServiceProbes, SettingsAudit};
 use consensus::state::{MemberKind, MirrorRecord, Outline, ServerId, THIRD_VOTER, Wanted};
-use protect::databases::REDIS_REMEDY;
+use module::REDIS_REMEDY;
 
 use super::probes::network::port_list;
 use super::readiness::{acceptances, listed, offer_acceptance};

@@ -7,12 +7,12 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use program::Program;
 use rustix::fs::{AtFlags, Gid, OFlags, Uid, XattrFlags};
 use serde::{Deserialize, Serialize};
 
 use super::{Accounts, Kind, Move};
 use crate::error::{Context as _, Result};
-use crate::program::{command, run};
 use crate::standby::require_machine;
 use crate::systemd::Systemd;
 use crate::tree;
@@ -126,7 +126,10 @@ impl Renumber {
 
 fn change_account(Move { account, to }: &Move) -> Result<()> {
     let change = |program, options: &[&str]| {
-        run(command(program, options).args(["--", &account.name])).map(drop)
+        Program::new(program, options)
+            .args(["--", &account.name])
+            .run()?;
+        Ok(())
     };
     match account.kind {
         Kind::Group => change("groupmod", &["--gid", &to.to_string()]),

@@ -1,24 +1,25 @@
 //! Calls Docker or Podman on this server.
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
+use http_client::Connection;
 use module::Engine;
+use program::Program;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::container::{Container, PROJECT_LABEL, fields, items, text};
 use crate::error::{Context as _, Error, Result};
-use crate::program;
 use crate::systemd::Systemd;
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const DOCKER_PID_FILE: &str = "/run/docker.pid";
-const RESPONSE_BYTES_MAX: u64 = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// A stop lasts as long as the container allows, and a creation may copy files into a new volume.
+const DEADLINE: Duration = Duration::from_secs(1800);
 
 /// The engine of root.
 #[derive(Clone, Copy)]
@@ -42,16 +43,17 @@ pub(super) fn reference(id: &str) -> String {
 
 impl Client {
     /// A command that ignores the contexts and the environment of root.
-    pub fn command(self, arguments: &[&str]) -> Command {
-        let mut command = program::command(self.0.name(), arguments);
-        command
-            .env("PATH", PATH)
-            .env("HOME", "/root")
-            .current_dir("/");
-        if self.0 == Engine::Docker {
-            command.env("DOCKER_HOST", format!("unix://{}", self.socket()));
-        }
-        command
+    pub fn command(self, arguments: &[&str]) -> Program {
+        let host = (self.0 == Engine::Docker)
+            .then(|| ("DOCKER_HOST", format!("unix://{}", self.socket())));
+        Program::new(self.0.name(), arguments)
+            .within(DEADLINE)
+            .with(|command| {
+                command
+                    .envs([("PATH", PATH), ("HOME", "/root")])
+                    .envs(host)
+                    .current_dir("/")
+            })
     }
 
     fn socket(self) -> &'static str {
@@ -71,23 +73,18 @@ impl Client {
     }
 
     pub(super) fn run_in(self, directory: &Path, arguments: &[&str]) -> Result<String> {
-        let output = self
-            .command(arguments)
-            .current_dir(directory)
-            .output()
-            .at("run", self.0.name())?;
-        if !output.status.success() {
-            return Err(Error::new(
-                self.failure(&output.stderr),
-                self.hint(&["info"]),
-            ));
+        let command = self.command(arguments);
+        match command.with(|command| command.current_dir(directory)).run() {
+            Ok(output) => Ok(output.trim().to_owned()),
+            Err(program::Error::Failed(.., messages)) => {
+                Err(Error::new(self.failure(&messages), self.hint(&["info"])))
+            }
+            Err(error) => Err(error.into()),
         }
-        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
     /// The error in the messages of a failed command. Warnings precede it.
-    pub fn failure(self, messages: &[u8]) -> String {
-        let messages = String::from_utf8_lossy(messages);
+    pub fn failure(self, messages: &str) -> String {
         let error = messages.lines().find(|it| it.starts_with("Error"));
         let error = error.or(messages.lines().last()).unwrap_or("was killed");
         format!("{}: {error}", self.0.name())
@@ -230,33 +227,90 @@ impl Client {
         Ok(all)
     }
 
-    /// Calls the Docker API, for what no command offers. A response to HTTP/1.0 has no chunks, and ends with the connection.
+    /// Calls the Docker API, for what no command offers.
     pub(super) fn request(self, method: &str, path: &str, body: &[u8]) -> Result<Value> {
-        let exchange = || -> std::io::Result<String> {
-            let (mut socket, mut response) = (UnixStream::connect(self.socket())?, String::new());
-            write!(
-                socket,
-                "{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-                body.len()
-            )?;
-            socket.write_all(body)?;
-            socket
-                .take(RESPONSE_BYTES_MAX)
-                .read_to_string(&mut response)?;
-            Ok(response)
-        };
         if self.0 == Engine::Podman && UnixStream::connect(self.socket()).is_err() {
             Systemd::of(Path::new("/")).start(&["podman.socket".to_owned()])?;
         }
-        let response = exchange().at("call", self.socket())?;
-        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-        let body = self.parse(body).unwrap_or_default();
-        match head.split(' ').nth(1) {
-            Some(status) if status.starts_with('2') => Ok(body),
-            _ => Err(Error::new(
-                format!("{}: {}", self.0.name(), text(&body["message"])),
-                self.hint(&["info"]),
-            )),
+        self.request_at(Path::new(self.socket()), method, path, body)
+    }
+
+    fn request_at(self, socket: &Path, method: &str, path: &str, body: &[u8]) -> Result<Value> {
+        let request = http::Request::builder().method(method).uri(path);
+        let request = request.header(http::header::CONTENT_TYPE, "application/json");
+        let request = request.body(body.to_vec().into()).at("call", socket)?;
+        let exchange = async {
+            let answer = Connection::unix(socket).await?.send(request).await?;
+            answer.read(RESPONSE_BYTES_MAX).await
+        };
+        let response = program::wait(async { tokio::time::timeout(DEADLINE, exchange).await });
+        let response = response
+            .at("call", socket)?
+            .at("call", socket)?
+            .at("call", socket)?;
+        let body = match &String::from_utf8_lossy(response.body())[..] {
+            "" => Ok(Value::Null),
+            text => self.parse(text),
+        };
+        if response.status().is_success() {
+            return body;
+        }
+        let why = format!("{}: {}", self.0.name(), text(&body?["message"]));
+        Err(Error::new(why, self.hint(&["info"])))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn regression_a_truncated_response_is_no_success() {
+        for (response, expected) in [
+            (
+                "200 OK\r\nContent-Length: 7\r\n\r\n{\"a\":1}",
+                Ok(r#"{"a":1}"#),
+            ),
+            (
+                "200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n[]\r\n0\r\n\r\n",
+                Ok("[]"),
+            ),
+            ("204 No Content\r\n\r\n", Ok("null")),
+            (
+                "200 OK\r\nContent-Length: 70\r\n\r\n{\"a\":1}",
+                Err("could not call"),
+            ),
+            (
+                "200 OK\r\n\r\n{\"a\":",
+                Err("docker has not responded with JSON"),
+            ),
+            (
+                "409 Conflict\r\n\r\n{\"message\":\"in use\"}",
+                Err("docker: in use"),
+            ),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let socket = directory.path().join("engine");
+            let listener = UnixListener::bind(&socket).unwrap();
+            let engine = std::thread::spawn(move || {
+                let (mut stream, _) = listener.accept().unwrap();
+                assert!(stream.read(&mut [0; 1024]).unwrap() > 0);
+                stream
+                    .write_all(format!("HTTP/1.1 {response}").as_bytes())
+                    .unwrap();
+            });
+            match (
+                Client(Engine::Docker).request_at(&socket, "GET", "/info", b""),
+                expected,
+            ) {
+                (Ok(body), Ok(expected)) => assert_eq!(body.to_string(), expected),
+                (Err(error), Err(start)) => assert!(error.why.starts_with(start), "{error}"),
+                (result, _) => panic!("{response}: {result:?}"),
+            }
+            engine.join().unwrap();
         }
     }
 }

@@ -232,11 +232,9 @@ fn the_script_clears_only_the_policies_of_its_project_and_only_without_the_permi
         directory: PathBuf::new(),
     };
     let policies = || {
-        crate::program::run(&mut crate::program::command(
-            "sh",
-            &["-c", &guard.script(&settings, &store)],
-        ))
-        .unwrap();
+        program::Program::new("sh", &["-c", &guard.script(&settings, &store)])
+            .run()
+            .unwrap();
         ["a", "b", "c"].map(|id| {
             serde_json::from_slice::<serde_json::Value>(
                 &fs::read(file(id, "hostconfig.json")).unwrap(),

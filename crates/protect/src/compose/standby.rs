@@ -57,11 +57,11 @@ pub struct Image {
 impl Image {
     /// The command that writes it to standard output.
     pub fn export(&self, client: Client) -> std::process::Command {
-        let mut command = client.command(&["save"]);
-        command
+        client
+            .command(&["save"])
             .args(self.is_oci.then_some("--format=oci-archive"))
-            .arg(reference(&self.id));
-        command
+            .arg(reference(&self.id))
+            .into_command()
     }
 }
 

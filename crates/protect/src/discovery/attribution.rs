@@ -8,7 +8,7 @@ use super::settings::{self, Hints};
 use super::{SHARED_USERS, STATE_PARENTS, Subject};
 use crate::accounts::Kind;
 use crate::application::Application;
-use crate::coverage::{is_container, is_of_server, is_outgoing_mail, is_transient};
+use crate::coverage::{is_common_directory, is_of_server, is_outgoing_mail, is_transient};
 use crate::packages::Manager;
 use crate::{Result, tree};
 
@@ -41,7 +41,7 @@ pub(super) fn add(subject: &Subject<'_>, hints: &mut Hints, found: &mut Applicat
             .iter()
             .chain(&["/etc", "/var/cache"])
             .any(|it| tree::parent(path) == Path::new(it))
-            && !is_container(path)
+            && !is_common_directory(path)
             && path.is_dir()
     };
     let mut directories = manager.owners(&paths.iter().filter(is_top).cloned().collect())?;

@@ -112,7 +112,7 @@ impl Containers {
         let shared = storage
             .paths
             .iter()
-            .find(|it| it.1.0 == Need::Replicate && super::data::is_of_server(it.0));
+            .find(|it| it.1.0 == Need::Replicate && super::data::is_needed_on_standby(it.0));
         let shared = shared.map(|(path, (_, why))| {
             (
                 path.clone(),

@@ -148,7 +148,7 @@ impl<'a> Search<'a> {
     }
 
     fn insert(&mut self, directory: PathBuf, why: &str) {
-        if !self.is_decided(&directory) && !is_of_server(&directory) {
+        if !self.is_decided(&directory) && !is_needed_on_standby(&directory) {
             self.found
                 .replicated
                 .retain(|it, _| !it.starts_with(&directory));
@@ -180,7 +180,7 @@ impl<'a> Search<'a> {
 
     fn add_named(&mut self, path: &Path) -> Result<()> {
         let directory = path.canonicalize().at("read", path)?;
-        if is_of_server(&directory) || !directory.is_dir() || is_volatile(&directory) {
+        if is_needed_on_standby(&directory) || !directory.is_dir() || is_volatile(&directory) {
             let why = format!(
                 "{} is not a directory, or the server itself needs it; a replicated directory is read-only on the standby",
                 path.display()
@@ -247,7 +247,7 @@ impl<'a> Search<'a> {
                         if is_whole { directory.to_owned() } else { file },
                         EXPENDABLE.to_owned(),
                     );
-                } else if is_shared(directory) || is_of_server(directory) {
+                } else if is_shared(directory) || is_needed_on_standby(directory) {
                     let why = format!(
                         "{} writes {}, and only a directory of its own can be replicated",
                         process.name,
@@ -298,9 +298,8 @@ impl<'a> Search<'a> {
         let open = subject
             .processes
             .iter()
-            .flat_map(|it| it.written())
-            .filter(|it| !it.1)
-            .map(|it| it.0);
+            .flat_map(|process| process.written())
+            .filter_map(|(file, is_output)| (!is_output).then_some(file));
         for addition in open
             .chain(subject.request.written.clone())
             .filter_map(|it| coverage.of_write(&it))
@@ -440,7 +439,7 @@ impl<'a> Search<'a> {
 }
 
 /// Whether the standby must be able to write to `directory`, or runs from it.
-pub(super) fn is_of_server(directory: &Path) -> bool {
+pub(super) fn is_needed_on_standby(directory: &Path) -> bool {
     const STATE: &str = "apt containerd containers dbus dhcp dnf docker dpkg NetworkManager nfs private rpm sss sudo systemd ucf";
     is_shared(directory) && !directory.starts_with("/srv") && !directory.starts_with("/home")
         || !Matching::may_copy(directory)

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use module::shell_words;
+use program::Program;
 use serde::{Deserialize, Serialize};
 
 use super::domain::Domain;
@@ -18,7 +19,10 @@ use super::lifecycle::MANAGED_SAVE_DIRECTORY;
 use super::record::{Definition, Record};
 use super::{Guest, Locked, read_json, virsh, write_json};
 use crate::error::{Context as _, Error, Result};
-use crate::{program, tree};
+use crate::tree;
+
+/// A disk may be large, and its file system slow.
+const COPY_DEADLINE: std::time::Duration = std::time::Duration::from_secs(24 * 3600);
 
 const JOURNAL: &str = "adoption.json";
 pub(super) const ABORT_INTERVAL: Duration = Duration::from_millis(200);
@@ -266,18 +270,18 @@ impl Transfer {
         if self.method == Method::Rename {
             fs::hard_link(&self.from, &self.to).at("create", &self.to)?;
         } else {
-            program::run(
-                program::command(
-                    "cp",
-                    &[
-                        "--recursive",
-                        "--preserve",
-                        "--reflink=auto",
-                        "--no-target-directory",
-                    ],
-                )
-                .args([&self.from, &self.to]),
-            )?;
+            Program::new(
+                "cp",
+                &[
+                    "--recursive",
+                    "--preserve",
+                    "--reflink=auto",
+                    "--no-target-directory",
+                ],
+            )
+            .args([&self.from, &self.to])
+            .within(COPY_DEADLINE)
+            .run()?;
             for path in tree::children(&self.to).iter().chain([&self.to]) {
                 fs::File::open(path)
                     .and_then(|it| it.sync_all())

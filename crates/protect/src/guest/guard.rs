@@ -251,10 +251,11 @@ mod tests {
         let (root, name) = (tempfile::tempdir().unwrap(), "it's $(a) *");
         let guard = GuestGuard::new(root.path(), "erp");
         let admits = |guest, operation| {
-            crate::program::run(&mut crate::program::command(
+            program::Program::new(
                 "sh",
                 &["-c", &guard.hook_text(name), "hook", guest, operation],
-            ))
+            )
+            .run()
             .is_ok()
         };
         let set = |flag| guard.set(flag, Some("")).unwrap();

@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use program::Program;
 use serde::{Deserialize, Serialize};
 
 use super::domain::{Domain, Use, UsedFile};
 use super::record::Definition;
 use super::{resolved, virsh};
 use crate::error::{Context as _, Error, Result};
-use crate::program;
 
 const FILES_MAX: usize = 4096;
 const QCOW2_MAGIC: [u8; 4] = *b"QFI\xfb";
@@ -101,13 +101,12 @@ pub(super) fn is_qcow2(path: &Path) -> bool {
 }
 
 pub(super) fn backing_of(image: &Path) -> Result<Option<Backing>> {
-    let info = program::run(
-        program::command(
-            "qemu-img",
-            &["info", "--force-share", "--output=json", "-f", "qcow2"],
-        )
-        .arg(image),
-    )?;
+    let info = Program::new(
+        "qemu-img",
+        &["info", "--force-share", "--output=json", "-f", "qcow2"],
+    )
+    .arg(image)
+    .run()?;
     let info: serde_json::Value = serde_json::from_str(&info).at("inspect", image)?;
     if info["format-specific"]["data"]["data-file"].is_string() {
         return Err(Error::new(
@@ -133,23 +132,22 @@ pub(super) fn backing_of(image: &Path) -> Result<Option<Backing>> {
 impl Backing {
     /// Changes only the name in the header.
     pub(super) fn write(&self) -> Result<()> {
-        program::run(
-            program::command(
-                "qemu-img",
-                &[
-                    "rebase",
-                    "-u",
-                    "-t",
-                    "writeback",
-                    "-f",
-                    "qcow2",
-                    "-F",
-                    &self.format,
-                    "-b",
-                ],
-            )
-            .args([&self.file, &self.image]),
-        )?;
+        Program::new(
+            "qemu-img",
+            &[
+                "rebase",
+                "-u",
+                "-t",
+                "writeback",
+                "-f",
+                "qcow2",
+                "-F",
+                &self.format,
+                "-b",
+            ],
+        )
+        .args([&self.file, &self.image])
+        .run()?;
         File::open(&self.image)
             .and_then(|it| it.sync_all())
             .at("sync", &self.image)

@@ -3,21 +3,18 @@
 use std::fs::File;
 use std::io::{Seek as _, Write as _};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::time::Duration;
 
+use program::Program;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::domain::Domain;
 use crate::error::{Context as _, Error, Result};
-use crate::program;
 
-const TIMEOUT_S: &str = "120";
+const DEADLINE: Duration = Duration::from_secs(120);
 /// Loading a memory image takes as long as reading it.
-const JOB_TIMEOUT_S: &str = "1800";
+const JOB_DEADLINE: Duration = Duration::from_secs(1800);
 const JOBS: [&str; 5] = ["start", "restore", "save", "managedsave", "migrate"];
-/// Exit statuses of `timeout`.
-const TIMED_OUT: i32 = 124;
-const NOT_FOUND: i32 = 127;
 
 /// The commands for one guest.
 pub(super) struct Virsh {
@@ -40,49 +37,41 @@ pub(super) fn is_installed() -> bool {
     Path::new("/usr/bin/virsh").exists() && Path::new("/etc/libvirt/qemu.conf").exists()
 }
 
-fn command(arguments: &[&str]) -> Command {
-    let timeout = if arguments.first().is_some_and(|it| JOBS.contains(it)) {
-        JOB_TIMEOUT_S
-    } else {
-        TIMEOUT_S
-    };
-    let mut command = program::command(
-        "timeout",
-        &[timeout, "virsh", "--quiet", "--connect", "qemu:///system"],
-    );
-    command.args(arguments);
-    command
+fn command(arguments: &[&str]) -> Program {
+    let is_job = arguments.first().is_some_and(|verb| JOBS.contains(verb));
+    Program::new("virsh", &["--quiet", "--connect", "qemu:///system"])
+        .args(arguments)
+        .within(if is_job { JOB_DEADLINE } else { DEADLINE })
 }
 
-fn output_of(command: &mut Command) -> Result<String> {
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = command.output().at("run", "virsh")?;
-    match status.code() {
-        Some(0) => Ok(String::from_utf8_lossy(&stdout).trim().to_owned()),
-        Some(TIMED_OUT) => Err(Error::new("libvirt does not respond", "virsh list --all")),
-        Some(NOT_FOUND) => Err(Error::new(
-            "libvirt is not installed",
-            "apt-get install libvirt-daemon-system    # or: dnf install libvirt qemu-kvm",
-        )),
-        _ => {
-            let message = String::from_utf8_lossy(&stderr);
-            let lines = message
-                .lines()
-                .map(|it| it.trim_start_matches("error: "))
-                .filter(|it| !it.is_empty());
+fn output_of(command: Program) -> Result<String> {
+    match command.run() {
+        Ok(output) => Ok(output.trim().to_owned()),
+        Err(program::Error::TimedOut(..)) => {
+            Err(Error::new("libvirt does not respond", "virsh list --all"))
+        }
+        Err(program::Error::NotRun(_, cause)) if cause.kind() == std::io::ErrorKind::NotFound => {
             Err(Error::new(
-                format!("libvirt: {}", Vec::from_iter(lines.take(4)).join(": ")),
+                "libvirt is not installed",
+                "apt-get install libvirt-daemon-system    # or: dnf install libvirt qemu-kvm",
+            ))
+        }
+        Err(program::Error::Failed(.., messages)) => {
+            let lines = messages
+                .lines()
+                .map(|line| line.trim_start_matches("error: "));
+            let lines = Vec::from_iter(lines.filter(|line| !line.is_empty()).take(4));
+            Err(Error::new(
+                format!("libvirt: {}", lines.join(": ")),
                 "virsh list --all",
             ))
         }
+        Err(error) => Err(error.into()),
     }
 }
 
 pub(super) fn run(arguments: &[&str]) -> Result<String> {
-    output_of(&mut command(arguments))
+    output_of(command(arguments))
 }
 
 pub(super) fn list(arguments: &[&str]) -> Result<Vec<String>> {
@@ -101,7 +90,7 @@ pub(super) fn run_with(arguments: &[&str], xml: &str) -> Result<String> {
         .write_all(xml.as_bytes())
         .and_then(|()| input.rewind())
         .at("write", "a file in memory")?;
-    output_of(command(arguments).arg("/dev/stdin").stdin(input))
+    output_of(command(arguments).with(|command| command.arg("/dev/stdin").stdin(input)))
 }
 
 pub(super) fn guests() -> Result<Vec<String>> {

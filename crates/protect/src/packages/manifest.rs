@@ -7,9 +7,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use md5::{Digest as _, Md5};
+use program::Program;
 
 use super::Manager;
-use crate::program::{command, run};
 use crate::{Result, tree};
 
 /// A larger file is not the configuration file that its package has installed.
@@ -71,7 +71,7 @@ impl Manager {
                     ));
                 }
             }
-            Manager::Rpm => all.add(&run(&mut command("rpm", &["-qal"]))?),
+            Manager::Rpm => all.add(&Program::new("rpm", &["-qal"]).run()?),
             Manager::Unknown => {}
         }
         Ok(all)
@@ -79,14 +79,12 @@ impl Manager {
 
     pub(crate) fn settings(self) -> Result<Settings> {
         let text = match self {
-            Manager::Dpkg => run(&mut command(
-                "dpkg-query",
-                &["--show", "--showformat=${Conffiles}\n"],
-            ))?,
-            Manager::Rpm => run(&mut command(
-                "rpm",
-                &["-qa", "--qf", "[%{FILENAMES} %{FILEMTIMES}\n]"],
-            ))?,
+            Manager::Dpkg => {
+                Program::new("dpkg-query", &["--show", "--showformat=${Conffiles}\n"]).run()?
+            }
+            Manager::Rpm => {
+                Program::new("rpm", &["-qa", "--qf", "[%{FILENAMES} %{FILEMTIMES}\n]"]).run()?
+            }
             Manager::Unknown => String::new(),
         };
         let entries = text

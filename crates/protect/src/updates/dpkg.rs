@@ -5,11 +5,11 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use program::Program;
 use rustix::process::{Flock, FlockType, Pid, Signal, fcntl_getlk, kill_process};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Context as _, Error, Result};
-use crate::program::{command, query, run};
 use crate::tree;
 
 /// A package whose files are present.
@@ -32,15 +32,15 @@ pub type Packages = BTreeMap<String, Package>;
 /// True if `version` is `wanted` or a later one.
 pub fn has_reached(version: &str, wanted: &str) -> bool {
     version == wanted
-        || run(&mut command(
-            "dpkg",
-            &["--compare-versions", "--", version, "gt", wanted],
-        ))
-        .is_ok()
+        || Program::new("dpkg", &["--compare-versions", "--", version, "gt", wanted])
+            .run()
+            .is_ok()
 }
 
 pub(super) fn is_version(text: &str) -> bool {
-    run(&mut command("dpkg", &["--validate-version", "--", text])).is_ok()
+    Program::new("dpkg", &["--validate-version", "--", text])
+        .run()
+        .is_ok()
 }
 
 /// The database of one system.
@@ -52,16 +52,18 @@ impl Dpkg {
         Dpkg(root.join("var/lib/dpkg"))
     }
 
-    fn command(&self, program: &str, arguments: &[&str]) -> Command {
-        let mut command = command(program, &["--admindir"]);
-        command.arg(&self.0).args(arguments);
-        command
+    fn command(&self, program: &str, arguments: &[&str]) -> Program {
+        Program::new(program, &["--admindir"])
+            .arg(&self.0)
+            .args(arguments)
     }
 
     /// All packages whose files are present.
     pub fn packages(&self) -> Result<Packages> {
         const FORMAT: &str = "${binary:Package} ${db:Status-Status} ${Version} ${Config-Version}\n";
-        let listed = run(&mut self.command("dpkg-query", &["--show", "--showformat", FORMAT]))?;
+        let listed = self
+            .command("dpkg-query", &["--show", "--showformat", FORMAT])
+            .run()?;
         let parse = |line: &str| {
             let [name, status, version, configured] = Vec::from_iter(line.split(' '))[..] else {
                 return None;
@@ -119,7 +121,10 @@ impl Dpkg {
     }
 
     pub(super) fn is_owned(&self, path: &Path) -> bool {
-        run(self.command("dpkg-query", &["--search", "--"]).arg(path)).is_ok()
+        self.command("dpkg-query", &["--search", "--"])
+            .arg(path)
+            .run()
+            .is_ok()
     }
 
     /// True if `package` has a path in one of the `directories`, or its scripts name one.
@@ -133,8 +138,10 @@ impl Dpkg {
 
     /// The files of `package`, apart from configuration files, that are missing or differ from the installed version.
     pub(super) fn outdated_files(&self, package: &str) -> Result<Vec<PathBuf>> {
-        let listed =
-            query(&mut self.command("dpkg", &["--verify", "--verify-format=rpm", package]))?;
+        let listed = self
+            .command("dpkg", &["--verify", "--verify-format=rpm", package])
+            .expecting(&[0, 1])
+            .run()?;
         Ok(listed
             .lines()
             .filter_map(|it| it.get(9..)?.strip_prefix("   "))
@@ -162,10 +169,12 @@ impl Dpkg {
         if !path.exists() {
             return Ok(());
         }
-        let architecture = run(&mut self.command(
-            "dpkg-query",
-            &["--show", "--showformat=${Architecture}", package],
-        ))?;
+        let architecture = self
+            .command(
+                "dpkg-query",
+                &["--show", "--showformat=${Architecture}", package],
+            )
+            .run()?;
         let mut command = Command::new(path);
         command.args(arguments).env("DPKG_ADMINDIR", &self.0).envs([
             (
@@ -183,7 +192,7 @@ impl Dpkg {
     /// Sets the version that dpkg passes to the `postinst` of a `package` that is not configured. Call it with the lock.
     pub(super) fn set_configured(&self, package: &str, version: &str) -> Result<()> {
         const FIELD: &str = "Config-Version:";
-        let status = run(&mut self.command("dpkg-query", &["--status", package]))?;
+        let status = self.command("dpkg-query", &["--status", package]).run()?;
         let field = (!version.is_empty()).then(|| format!("{FIELD} {version}"));
         let others = status
             .lines()
@@ -240,7 +249,9 @@ impl Dpkg {
         unconfigured: &[&String],
     ) -> Result<Vec<(&'a String, bool)>> {
         const FORMAT: &str = "${Package},${Pre-Depends},${Depends}\n";
-        let listed = run(&mut self.command("dpkg-query", &["--show", "--showformat", FORMAT]))?;
+        let listed = self
+            .command("dpkg-query", &["--show", "--showformat", FORMAT])
+            .run()?;
         let needs = BTreeMap::from_iter(listed.lines().filter_map(|it| it.split_once(',')));
         // A package needs all that its dependencies need, and itself.
         let mut sorted = Vec::from_iter(packages.map(|package| {

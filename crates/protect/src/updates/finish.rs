@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use super::{Dpkg, ModuleUpdates, Packages, Pending, Updates};
 use crate::error::{Context as _, Error, Result};
-use crate::program::{command, run};
 use crate::tree;
+use program::Program;
 
 /// Longer than the daemon waits for a copy before it evaluates a run of dpkg.
 const EVALUATION_MAX: Duration = Duration::from_secs(70);
@@ -346,13 +346,17 @@ fn install_files(
                 "--backup=none"
             };
             let new = PathBuf::from(format!("{}.dpkg-new", path.display()));
-            run(command("cp", &["-PpT", "--remove-destination", "--"]).args([&saved, &new]))?;
+            Program::new("cp", &["-PpT", "--remove-destination", "--"])
+                .args([&saved, &new])
+                .run()?;
             if metadata.is_file() {
                 fs::File::open(&new)
                     .and_then(|it| it.sync_all())
                     .at("sync", &new)?;
             }
-            run(command("mv", &["-T", backup, "--"]).args([&new, path]))?;
+            Program::new("mv", &["-T", backup, "--"])
+                .args([&new, path])
+                .run()?;
         } else if !path.exists() {
             fs::create_dir(path)
                 .and_then(|()| {

@@ -95,7 +95,7 @@ impl Workload for Containers {
             }
             let (done, finished) = std::sync::mpsc::sync_channel(1);
             let _ = std::thread::Builder::new()
-                .spawn(move || done.send(Client(engine).command(&["kill"]).args(ids).output()));
+                .spawn(move || done.send(Client(engine).command(&["kill"]).args(ids).run()));
             let _ = finished.recv_timeout(ENGINE_KILL_MAX.min(deadline / 2));
         }
         Cgroup::kill_managed(|| self.discover(), deadline)

@@ -260,16 +260,14 @@ impl Scope {
         outside: &mut BTreeSet<String>,
     ) {
         let (mut mounts, mut output) = (None, Vec::new());
-        for descriptor in numbers_in(&format!("/proc/{process}/fd")) {
-            let link = format!("/proc/{process}/fd/{descriptor}");
-            let Ok(path) = fs::read_link(&link) else {
-                continue;
-            };
-            let inode = path
-                .to_str()
-                .and_then(|it| it.strip_prefix("socket:[")?.strip_suffix(']'));
-            sockets.extend(inode.and_then(|it| it.parse::<u32>().ok()));
-            if descriptor <= 2 {
+        for descriptor in open_files::descriptors(process).unwrap_or_default() {
+            let path = descriptor.target.clone();
+            sockets.extend(
+                descriptor
+                    .socket()
+                    .and_then(|inode| u32::try_from(inode).ok()),
+            );
+            if descriptor.number <= 2 {
                 output.push(path.clone());
             }
             let is_candidate = outside.len() < PLACES_MAX
@@ -280,16 +278,19 @@ impl Scope {
                         && self.coverage.of_write(&path).is_some())
                 && !self.local.iter().any(|it| path.starts_with(it))
                 && !output.contains(&path);
-            if is_candidate && let Some(id) = mount_if_writable(process, descriptor) {
+            if is_candidate
+                && let Ok(Some(opening)) = descriptor.opening()
+                && opening.is_writable
+            {
                 let mounts = mounts.get_or_insert_with(|| {
                     mountinfo::read(&process.to_string()).unwrap_or_default()
                 });
-                let mount = mounts
-                    .iter()
-                    .find(|it| it.id == id && is_local_disk(&it.kind) && !self.has_image(it));
+                let mount = mounts.iter().find(|it| {
+                    it.id == opening.mount && is_local_disk(&it.kind) && !self.has_image(it)
+                });
                 // An empty file is a lock, and a deleted one is temporary.
                 if let Some(mount) = mount
-                    && fs::metadata(&link)
+                    && fs::metadata(descriptor.link())
                         .is_ok_and(|it| it.is_file() && it.len() > 0 && it.nlink() > 0)
                 {
                     outside.insert(match volume_name(mount) {
@@ -320,12 +321,12 @@ fn is_redis_in_memory(process: u32) -> bool {
     {
         return false;
     }
-    let links = fs::read_dir(format!("/proc/{process}/fd"))
-        .into_iter()
-        .flatten();
-    let files = Vec::from_iter(links.filter_map(|it| fs::read_link(it.ok()?.path()).ok()));
+    let files = open_files::descriptors(process).unwrap_or_default();
     // A process that has exited has no files. One that starts reads `NAME.aof.1.base.rdb` first.
-    !files.is_empty() && !files.iter().any(|it| it.to_string_lossy().contains(".aof"))
+    !files.is_empty()
+        && !files
+            .iter()
+            .any(|file| file.target.to_string_lossy().contains(".aof"))
 }
 
 /// Whether `path` exists on a local disk. One that leads through a symbolic link counts, because following that could block.
@@ -355,20 +356,6 @@ fn volume_name(mount: &Mount) -> Option<&str> {
 /// Without the name of the volume, because an anonymous one gets another at each start.
 fn volume_text(mount: &Mount) -> String {
     format!("the container volume at {}", mount.point.display())
-}
-
-fn mount_if_writable(process: u32, descriptor: u32) -> Option<u64> {
-    let info = about(process, &format!("fdinfo/{descriptor}"))?;
-    let field = |name| {
-        info.lines()
-            .find_map(|line| line.strip_prefix(name))
-            .map(str::trim)
-    };
-    let flags = i32::from_str_radix(field("flags:")?, 8).ok()?;
-    field("mnt_id:")?
-        .parse()
-        .ok()
-        .filter(|_| flags & libc::O_ACCMODE != libc::O_RDONLY)
 }
 
 fn numbers_in(directory: &str) -> impl Iterator<Item = u32> + use<> {

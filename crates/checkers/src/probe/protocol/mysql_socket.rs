@@ -1,7 +1,6 @@
 //! Probes a distribution's MariaDB as root, over its Unix socket. With its default settings it logs each connection that does not log in.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::{fs, io};
 
 use host_net::SocketTable;
@@ -27,15 +26,15 @@ pub(super) async fn connect(to: SocketAddr) -> Option<UnixStream> {
             && it.local.port() == to.port()
             && (it.local.ip().is_unspecified() || it.local.ip() == to.ip())
         {
-            listeners.push(PathBuf::from(format!("socket:[{}]", it.inode)));
+            listeners.push(u64::from(it.inode));
         }
     })
     .ok()?;
-    let mut descriptors = fs::read_dir(format!("/proc/{process}/fd"))
-        .ok()?
-        .map_while(Result::ok);
-    descriptors
-        .find(|it| fs::read_link(it.path()).is_ok_and(|target| listeners.contains(&target)))?;
+    let descriptors = open_files::descriptors(process).ok()?;
+    let mut sockets = descriptors
+        .iter()
+        .filter_map(open_files::Descriptor::socket);
+    sockets.find(|inode| listeners.contains(inode))?;
     UnixStream::connect(SOCKET).await.ok()
 }
 

@@ -370,17 +370,12 @@ impl<'a> Start<'a> {
 
     /// An engine runs the first health check only after its interval, which is 30 s by default.
     fn passes_check(&self, container: &Container) -> bool {
-        let mut command = crate::program::command(
-            "timeout",
-            &["5", self.client.0.name(), "exec", container.id()],
-        );
-        command.envs(
-            self.client
-                .command(&[])
-                .get_envs()
-                .filter_map(|it| Some((it.0, it.1?))),
-        );
-        crate::program::run(command.args(container.health_command())).is_ok()
+        let check = self.client.command(&["exec", container.id()]);
+        check
+            .args(container.health_command())
+            .within(std::time::Duration::from_secs(5))
+            .run()
+            .is_ok()
     }
 }
 

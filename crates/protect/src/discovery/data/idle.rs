@@ -8,7 +8,7 @@ use module::Matching;
 
 use super::Search;
 use crate::accounts::Account;
-use crate::coverage::{Coverage, is_container};
+use crate::coverage::{Coverage, is_common_directory};
 use crate::logins::{Privileges, unprotected_homes};
 use crate::{Result, databases, processes, search, tree};
 
@@ -64,7 +64,7 @@ impl Search<'_> {
         for path in Vec::from_iter(found.chain(self.found.replicated.keys().cloned())) {
             match path
                 .ancestors()
-                .take_while(|it| !is_container(it))
+                .take_while(|it| !is_common_directory(it))
                 .filter(is_owned)
                 .last()
             {

@@ -157,7 +157,7 @@ async fn finish(client: Client, child: Child) -> Result<(), String> {
         .status
         .success()
         .then_some(())
-        .ok_or_else(|| client.failure(&output.stderr))
+        .ok_or_else(|| client.failure(&String::from_utf8_lossy(&output.stderr)))
 }
 
 async fn send(
@@ -207,7 +207,7 @@ pub(in crate::services) async fn receive(mut parts: Streaming<ImagePart>) -> Res
     } else {
         Engine::Docker
     });
-    let mut import = spawn(client.command(&["load", "--quiet"]))?;
+    let mut import = spawn(client.command(&["load", "--quiet"]).into_command())?;
     let mut input = import.stdin.take().ok_or("the engine has no input")?;
     let fed = async move {
         // The engine says why it has stopped reading.

@@ -1,19 +1,17 @@
 //! Looks whether this machine has what one module needs, and what its copies lie on.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use api::peer::v1::{CopySurvey, ModuleSurvey, Needs, Owner};
 use fs_mirror::CopyGroup;
-use tokio::process::Command;
+use program::Program;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -108,7 +106,7 @@ impl Machine {
                 .await
                 .or_unknown("the owners", &mut survey.unknown);
             for (name, path) in databases {
-                let version = output_of(path, &["--version"], &[0]).await;
+                let version = Program::new(path, &["--version"]).output().await;
                 let version = version.or_unknown("a version", &mut survey.unknown);
                 survey
                     .versions
@@ -236,32 +234,6 @@ fn series(answer: &str) -> Option<String> {
     })
 }
 
-/// Fails unless the program exits with one of the `expected` codes.
-pub(super) async fn output_of(
-    program: impl AsRef<Path>,
-    arguments: &[impl AsRef<OsStr>],
-    expected: &[i32],
-) -> io::Result<String> {
-    let mut command = Command::new(program.as_ref());
-    command.args(arguments).stdin(Stdio::null());
-    let why = match command.kill_on_drop(true).output().await {
-        Ok(output)
-            if output
-                .status
-                .code()
-                .is_some_and(|it| expected.contains(&it)) =>
-        {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-        }
-        Ok(output) => output.status.to_string(),
-        Err(error) => error.to_string(),
-    };
-    Err(io::Error::other(format!(
-        "{}: {why}",
-        program.as_ref().display()
-    )))
-}
-
 /// `getent` also knows the users of a directory server, and can be ended when that one hangs.
 pub(super) async fn named(numbers: &Numbers) -> io::Result<Vec<Owner>> {
     let mut owners = Vec::new();
@@ -271,10 +243,13 @@ pub(super) async fn named(numbers: &Numbers) -> io::Result<Vec<Owner>> {
         if asked.is_empty() {
             continue;
         }
-        let mut arguments = vec![database.to_owned()];
-        arguments.extend(asked.iter().map(u32::to_string));
+        let query = Program::new("getent", &[database]).args(asked.iter().map(u32::to_string));
         // 2: a number has no account.
-        let answer = output_of("getent", &arguments, &[0, 2]).await?;
+        let answer = query
+            .expecting(&[0, 2])
+            .output()
+            .await
+            .map_err(io::Error::other)?;
         let entries = answer.lines().filter_map(|line| {
             let mut fields = line.split(':');
             let name = fields.next()?;

@@ -10,9 +10,7 @@ use api::peer::v1::{ModuleSurvey, Needs};
 use host_net::SocketTable;
 use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
 use systemd::{Systemd, Unit};
-use tokio::time::timeout;
 
-use super::machine::output_of;
 use crate::paths::Paths;
 use crate::services::observer::checked::Checked as _;
 use crate::services::rpc::disk_threads;
@@ -128,6 +126,7 @@ fn comparable(locale: &str) -> String {
 }
 
 async fn locales() -> std::io::Result<Vec<String>> {
-    let listed = timeout(DEADLINE, output_of("locale", &["--all-locales"], &[0])).await??;
+    let query = program::Program::new("locale", &["--all-locales"]).within(DEADLINE);
+    let listed = query.output().await.map_err(std::io::Error::other)?;
     Ok(listed.lines().map(str::to_owned).collect())
 }
