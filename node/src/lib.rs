@@ -7,16 +7,15 @@
 pub mod agent;
 pub mod daemon;
 pub mod history;
-pub mod listener;
 pub mod member;
 pub mod membership;
 pub mod modules;
 pub mod on_demand;
 pub mod paths;
-pub mod security;
 pub mod services;
-pub mod shell;
 
+use ::security::{self, listener};
+use ::shell;
 use node_core as core;
 
 #[cfg(test)]

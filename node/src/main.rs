@@ -77,7 +77,7 @@ enum LogFormat {
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(1);
 
 fn main() -> anyhow::Result<()> {
-    node::shell::heap::bound();
+    shell::heap::bound();
     node::daemon::kernel::use_global_futex_table();
     fs_mirror::serve_if_journal_process();
     let arguments = Arguments::parse();
@@ -113,7 +113,7 @@ fn main() -> anyhow::Result<()> {
     let program = node::daemon::program::installed();
     start_log(arguments.log_format);
     die_on_panic();
-    node::shell::process::protect();
+    shell::process::protect();
     let watchdog = Some(arguments.watchdog).filter(|path| path.as_os_str() != "none");
     if arguments.root.len() > 1 && !arguments.witness {
         bail!("only a witness serves several clusters: a server belongs to one, give --root once");

@@ -2,15 +2,13 @@
 //!
 //! Laboratories and scenarios drive the finished programs (`sknode`, `skcli`) from outside, as an operator, an application and
 //! a power cut would. They never reach into their memory, so their results hold for the shipped programs. `fuzz` calls the
-//! decoders of messages from other members. [`exploration`], [`simulation`] and [`planted`] run the product's pure cores
-//! instead, millions of times as often. [`power_cuts`] runs the mirror without a daemon.
+//! decoders of messages from other members. [`power_cuts`] runs the mirror without a daemon.
 
 pub mod bench;
 pub mod chaos;
 pub mod cluster;
 pub mod console;
 pub mod demo;
-pub mod exploration;
 pub mod file_operations;
 pub mod fuzz;
 pub mod guest;
@@ -19,12 +17,10 @@ pub mod ledger;
 pub mod matrix;
 pub mod mixed_access;
 pub mod oracle;
-pub mod planted;
 pub mod posix;
 pub mod power_cuts;
 mod registry;
 pub mod scenario;
-pub mod simulation;
 pub mod topology;
 mod trust;
 pub mod wait;

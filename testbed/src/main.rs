@@ -1,16 +1,16 @@
 //! `testbed`: laboratories, scenarios, the demo and the benches of Sidekick.
 
 use clap::{Parser, Subcommand};
+use simulation::exploration::command_line::ExploreOptions;
+use simulation::planted::table::PlantedOptions;
+use simulation::simulation::command_line::SimulateOptions;
 use std::process::ExitCode;
-use testbed::exploration::command_line::ExploreOptions;
 use testbed::lab::command_line::LabCommand;
 use testbed::oracle::mount_probe;
-use testbed::planted::table::PlantedOptions;
 use testbed::scenario::command_line::ScenarioCommand;
-use testbed::simulation::command_line::SimulateOptions;
 use testbed::{
-    bench, chaos, console, demo, exploration, file_operations, fuzz, guest, lab, ledger, matrix,
-    planted, posix, power_cuts, scenario, simulation,
+    bench, chaos, console, demo, file_operations, fuzz, guest, lab, ledger, matrix, posix,
+    power_cuts, scenario,
 };
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -110,9 +110,9 @@ fn run(action: Action) -> anyhow::Result<ExitCode> {
         Action::Scenario(command) => scenario::command_line::run(command),
         Action::Guests(options) => guest::command_line::run(&options),
         Action::Console(options) => console::run(&options),
-        Action::Simulate(options) => simulation::command_line::run(&options),
-        Action::Explore(options) => exploration::command_line::run(&options),
-        Action::Planted(options) => planted::table::run(&options),
+        Action::Simulate(options) => simulation::simulation::command_line::run(&options),
+        Action::Explore(options) => simulation::exploration::command_line::run(&options),
+        Action::Planted(options) => simulation::planted::table::run(&options),
         Action::Matrix(options) => matrix::run(&options),
         Action::Fuzz(options) => fuzz::run(&options),
         Action::Chaos(options) => chaos::run(&options),

@@ -8,8 +8,14 @@ use module::Position;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
+use self::test_module::{LOG_BYTES, LONG, Module, eventually};
 use super::*;
-use crate::shell::scripts::test_module::{LOG_BYTES, LONG, Module, eventually};
+use crate::shell::cgroup::Cgroup;
+use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts};
+
+#[expect(dead_code, reason = "the tests of shell use the rest")]
+#[path = "../../../../../crates/shell/src/scripts/test_module.rs"]
+mod test_module;
 
 const APPLICATION: &str = "(while :; do sleep 1; done) & exit 0";
 /// Leaves a process that ends when the test makes the file `end`.
