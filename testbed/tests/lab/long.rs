@@ -6,7 +6,7 @@ mod event_ring;
 mod health;
 mod journals;
 mod mapped;
-mod pair;
+pub(crate) mod pair;
 mod protect;
 mod release_recovery;
 mod sabotage;

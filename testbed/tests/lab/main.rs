@@ -9,6 +9,7 @@ mod scenarios;
 
 mod applications;
 mod apply;
+mod booted;
 mod campaigns;
 mod console;
 mod daemon;

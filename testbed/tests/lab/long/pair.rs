@@ -1,4 +1,4 @@
-//! The fixture of all long tests on booted systems.
+//! The fixture of all tests on booted systems.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +7,10 @@ use testbed::lab::{CLIENT, Lab};
 use testbed::topology::Topology;
 use testbed::wait;
 
-pub(super) const DEADLINE: Duration = Duration::from_secs(90);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
 /// As if Sidekick and another package had been installed first.
 const FURTHER_ACCOUNTS: &str = "useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin sidekick-console; adduser --system --group other";
-pub(super) const FORM_CLUSTER: &str = "cat >/root/cluster.yaml <<END
+pub(crate) const FORM_CLUSTER: &str = "cat >/root/cluster.yaml <<END
 cluster: shop
 servers: [{name: s1, address: 10.77.1.1}, {name: s2, address: 10.77.1.2}]
 tiebreaker: {store: /mnt/nas}
@@ -18,20 +18,20 @@ END
 SIDEKICK_SECRET=6d1f0c9be2a44785a3c0f17d5e8b92c4 skcli apply /root/cluster.yaml";
 
 /// A cluster of two booted servers.
-pub(super) struct Pair {
-    pub(super) guests: Guests,
-    pub(super) lab: Lab,
+pub(crate) struct Pair {
+    pub(crate) guests: Guests,
+    pub(crate) lab: Lab,
     began: Instant,
 }
 
 impl Pair {
     /// Two servers without Sidekick, on which `preparation` has run.
-    pub(super) fn prepared(image: Image, preparation: [&str; 2]) -> Pair {
+    pub(crate) fn prepared(image: Image, preparation: [&str; 2]) -> Pair {
         Pair::in_topology("pair", image, &preparation)
     }
 
     /// The same with a third member, or others. `preparation` has a script for each.
-    pub(super) fn in_topology(topology: &str, image: Image, preparation: &[&str]) -> Pair {
+    pub(crate) fn in_topology(topology: &str, image: Image, preparation: &[&str]) -> Pair {
         needs::skip_if(guest::missing_for_containers());
         let topology = Topology::load(topology).unwrap();
         let (lab, guests) = Guests::boot_prepared(topology, image, preparation).unwrap();
@@ -43,7 +43,7 @@ impl Pair {
     }
 
     /// Two servers without Sidekick. Each line of `packages` is one installation. Their accounts have other numbers on s2.
-    pub(super) fn with_packages(image: Image, packages: &str) -> Pair {
+    pub(crate) fn with_packages(image: Image, packages: &str) -> Pair {
         let commands = packages
             .split('\n')
             .map(|it| format!("apt-get install --no-install-recommends {it}"));
@@ -55,60 +55,60 @@ impl Pair {
     }
 
     /// A cluster of such servers. s1 has run `setup` before it got Sidekick.
-    pub(super) fn boot(image: Image, packages: &str, setup: &str) -> Pair {
+    pub(crate) fn boot(image: Image, packages: &str, setup: &str) -> Pair {
         let pair = Pair::with_packages(image, packages);
         pair.guest("s1").run(setup).unwrap();
         pair.form_cluster();
         pair
     }
 
-    pub(super) fn form_cluster(&self) {
+    pub(crate) fn form_cluster(&self) {
         self.on_both("dpkg -i /vagrant/sidekick.deb");
         self.run("s1", FORM_CLUSTER);
         self.run("s2", FORM_CLUSTER);
     }
 
-    pub(super) fn on_both(&self, script: &str) {
+    pub(crate) fn on_both(&self, script: &str) {
         self.guests.on_all(|it| it.run(script).map(drop)).unwrap();
     }
 
-    pub(super) fn guest(&self, server: &str) -> Guest<'_> {
+    pub(crate) fn guest(&self, server: &str) -> Guest<'_> {
         self.guests.named(server).unwrap()
     }
 
-    pub(super) fn attempt(&self, server: &str, script: &str) -> Result<String, String> {
+    pub(crate) fn attempt(&self, server: &str, script: &str) -> Result<String, String> {
         self.guest(server)
             .run(&format!("cd /; {script}"))
             .map_err(|error| format!("{error:#}"))
     }
 
     #[track_caller]
-    pub(super) fn run(&self, server: &str, script: &str) -> String {
+    pub(crate) fn run(&self, server: &str, script: &str) -> String {
         let output = self.attempt(server, script).unwrap();
         eprintln!("{:.0?} {server}# {script}\n{output}", self.began.elapsed());
         output
     }
 
     #[track_caller]
-    pub(super) fn until(&self, server: &str, script: &str) -> String {
+    pub(crate) fn until(&self, server: &str, script: &str) -> String {
         wait::until(script, DEADLINE, || self.attempt(server, script)).unwrap()
     }
 
     /// The command fails, and its output has `text`.
     #[track_caller]
-    pub(super) fn fails(&self, server: &str, command: &str, text: &str) {
+    pub(crate) fn fails(&self, server: &str, command: &str, text: &str) {
         let output = self.run(server, &format!("if {command} 2>&1; then exit 1; fi"));
         assert!(output.contains(text), "{command}: {output}");
     }
 
     #[track_caller]
-    pub(super) fn wait_healthy(&self) {
+    pub(crate) fn wait_healthy(&self) {
         self.until("s1", "skcli cluster check");
     }
 
     /// Waits until the check on `server` fails with `text`.
     #[track_caller]
-    pub(super) fn wait_reported(&self, server: &str, text: &str) {
+    pub(crate) fn wait_reported(&self, server: &str, text: &str) {
         self.until(
             server,
             &format!("! skcli cluster check >/tmp/status && grep -F -e '{text}' /tmp/status"),
@@ -117,7 +117,7 @@ impl Pair {
 
     /// Follows the advice that `cluster leave` prints, without a pause in between.
     #[track_caller]
-    pub(super) fn leave_and_unblock(&self, server: &str, module: &str) {
+    pub(crate) fn leave_and_unblock(&self, server: &str, module: &str) {
         let script = format!(
             "$(skcli cluster leave --alone --yes | grep -o 'skcli unprotect {module} --force') --yes"
         );
@@ -125,7 +125,7 @@ impl Pair {
     }
 
     /// Runs this file of `console/tests` on the client, with a link to the console of s1.
-    pub(super) fn browse(&self, file: &str) {
+    pub(crate) fn browse(&self, file: &str) {
         let link = self.until(
             "s1",
             "skcli console open | grep -om 1 'https://[^ ]*#enter=[^ ]*'",
@@ -149,11 +149,11 @@ impl Pair {
         );
     }
 
-    pub(super) fn cut(&self, server: &str) {
+    pub(crate) fn cut(&self, server: &str) {
         self.guest(server).suffer(Fault::PowerCut).unwrap();
     }
 
-    pub(super) fn power_on(&self, server: &str) {
+    pub(crate) fn power_on(&self, server: &str) {
         self.guest(server).suffer(Fault::PowerOn).unwrap();
         self.guest(server).wait_booted().unwrap();
     }

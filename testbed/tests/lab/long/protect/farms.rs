@@ -201,3 +201,31 @@ END
     pair.run("s1", "skcli module add inbox --local /var/lib/inbox --yes");
     pair.wait_healthy();
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_an_interrupted_farm_is_undone() {
+    const PROTECT: &str = "skcli protect nginx --farm --name web --address 10.77.1.100 --yes";
+    let pair = Pair::boot(
+        Image::Services,
+        "nginx-light",
+        "echo shop >/var/www/html/index.html",
+    );
+    pair.run("s2", r"printf '[Service]\nExecStartPre=touch /run/starting\nExecStartPre=sleep 3\n' | install -Dm644 /dev/stdin /run/systemd/system/nginx.service.d/slow.conf; systemctl daemon-reload");
+    let first_start = pair.run("s1", "systemctl show -P InvocationID nginx");
+    pair.run("s1", &format!("systemd-run --collect {PROTECT}"));
+    pair.until("s2", "[ -e /run/starting ]");
+    pair.run("s1", "systemctl kill --signal KILL sidekick");
+
+    pair.until(
+        "s1",
+        "skcli cluster events | grep 'interrupted .skcli protect. of web was undone'",
+    );
+    pair.on_both("! ip address | grep -F 10.77.1.100 && ! skcli module list | grep -w web");
+    assert_eq!(
+        pair.run("s1", "systemctl show -P InvocationID nginx"),
+        first_start
+    );
+    pair.run("s1", PROTECT);
+    pair.wait_healthy();
+}

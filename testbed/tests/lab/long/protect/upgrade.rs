@@ -177,3 +177,72 @@ fn release_earlier_a_protected_database_its_backups_and_a_guest_are_upgraded() {
     wait_for_backup();
     writer.verify();
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_earlier_an_operation_and_a_module_of_the_last_release_continue() {
+    let pair = with_earlier_package();
+    pair.on_both(&format!("dpkg -i /mnt/nas/earlier.deb; {FORM_CLUSTER}"));
+    pair.run(
+        "s1",
+        "pg_conftool set listen_addresses '*'; systemctl restart postgresql",
+    );
+    pair.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
+    pair.wait_healthy();
+
+    // A standby of this release gets the edits of the last one.
+    pair.run(
+        "s2",
+        "apt-get install /vagrant/sidekick.deb; systemctl restart sidekick",
+    );
+    pair.wait_healthy();
+    pair.run(
+        "s1",
+        "pg_conftool set work_mem 12MB; skcli module match postgresql --yes",
+    );
+    pair.run("s2", "pg_conftool show work_mem | grep 12MB");
+    pair.wait_healthy();
+
+    // The last release begins to unprotect, and this one finishes.
+    pair.run("s1", r"printf '[Service]\nExecStopPost=sleep 3\n' | install -Dm644 /dev/stdin /run/systemd/system/postgresql@.service.d/slow.conf; systemctl daemon-reload");
+    pair.run(
+        "s1",
+        &format!("apt-get install /vagrant/sidekick.deb; ! {RUNS_INSTALLED}"),
+    );
+    pair.run("s1", "systemd-run --collect skcli unprotect postgresql --yes; while pg_isready -q; do sleep 0.01; done; systemctl kill --signal KILL sidekick");
+    pair.until(
+        "s1",
+        "skcli cluster events | grep 'interrupted .skcli unprotect. of postgresql was completed'",
+    );
+    pair.run("s1", &format!("{RUNS_INSTALLED}; ! findmnt -S sidekick"));
+    pair.until("s1", "pg_isready");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_earlier_the_checkers_and_settings_of_the_last_release_follow() {
+    const STARTED: &str = "runuser -u postgres -- psql -Atc 'select pg_postmaster_start_time()'";
+    let pair = with_earlier_package();
+    pair.on_both(&format!("dpkg -i /mnt/nas/earlier.deb; {FORM_CLUSTER}"));
+    pair.run(
+        "s1",
+        "pg_conftool set listen_addresses '*'; systemctl restart postgresql",
+    );
+    pair.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
+    pair.wait_healthy();
+    upgrade(&pair);
+    pair.wait_healthy();
+
+    let started = pair.run("s1", STARTED);
+    pair.run(
+        "s1",
+        r#"skcli module config postgresql --export /root/new
+        sed -i '/virtual_addr/s/10.77.1.100/10.77.1.101/' /root/new/conf/userconfig.xml
+        skcli module config postgresql /root/new; pg_conftool set work_mem 12MB"#,
+    );
+    // The edit follows only after a healthy minute, in which a frozen checker would have restarted the database.
+    pair.until("s2", "pg_conftool show work_mem | grep 12MB");
+    pair.run("s2", "pg_isready -h 10.77.1.101");
+    assert_eq!(pair.run("s1", STARTED), started);
+    pair.wait_healthy();
+}
