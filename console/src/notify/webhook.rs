@@ -16,7 +16,7 @@ pub(super) fn complete(channel: &mut Channel) -> anyhow::Result<()> {
     let (format, url) = (Format::named(&channel.format)?, url(channel)?);
     target(channel, format)?;
     match format {
-        // Earlier releases know this channel too.
+        // It is the default, and is stored as such.
         Format::Json => channel.format.clear(),
         Format::Slack | Format::Teams | Format::Discord | Format::Mattermost => ensure!(
             channel.secret.is_empty(),

@@ -6,7 +6,7 @@ use crate::peer::v1::EnrolRequest;
 pub const PREVIOUS: &str = "0.4";
 /// The number of features that [`PREVIOUS`] announces.
 const FEATURES_OF_PREVIOUS: u32 = 19;
-/// Each release announces at least one more than its predecessor, so that its successor can tell them apart.
+/// From 0.5, each release announces one more than its predecessor, so that the number tells them apart.
 const FEATURES: u32 = 20;
 
 /// What this release announces. [`PREVIOUS`] looks for each number that it needs.
@@ -23,9 +23,9 @@ impl EnrolRequest {
         }
     }
 
-    /// Whether the joining member runs a release before [`PREVIOUS`].
-    pub fn is_too_old(&self) -> bool {
-        !self.features.contains(&FEATURES_OF_PREVIOUS)
+    /// Whether the joining member runs [`PREVIOUS`], this release or the next one.
+    pub fn is_compatible(&self) -> bool {
+        (FEATURES_OF_PREVIOUS..=FEATURES + 1).contains(self.features.last().unwrap_or(&0))
     }
 }
 
@@ -45,16 +45,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_previous_release_and_later_ones_may_join() {
-        // The counts of 0.2, 0.3, 0.4 and a later release.
-        for (count, is_too_old) in [(0, true), (12, true), (19, false), (30, false)] {
+    fn only_a_neighbouring_release_may_join() {
+        // The counts of 0.2, 0.3, 0.4, 0.6 and 0.7.
+        for (count, expected) in [(0, false), (12, false), (19, true), (21, true), (22, false)] {
             let request = EnrolRequest {
                 features: (1..=count).collect(),
                 ..EnrolRequest::default()
             };
-            assert_eq!(request.is_too_old(), is_too_old, "{count}");
+            assert_eq!(request.is_compatible(), expected, "{count}");
         }
-        assert!(!EnrolRequest::of_this_release().is_too_old());
+        assert!(EnrolRequest::of_this_release().is_compatible());
     }
 
     #[test]

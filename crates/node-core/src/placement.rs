@@ -18,7 +18,7 @@ pub struct PlanMember {
     pub is_voter: bool,
     /// It counts as down.
     pub is_down: bool,
-    /// `None`: it does not answer, or runs an earlier release.
+    /// `None`: it does not answer.
     pub usage: Option<UsageReply>,
 }
 

@@ -253,6 +253,7 @@ impl<S: Site> Runner<S> {
             if (host.is_active || is_resumed)
                 && hosts[index + 1..].iter().any(|later| later.is_active)
             {
+                self.plan.abandon();
                 let next = format!("skcli unprotect {}    # after fixing that", self.module);
                 return Err(Refusal::failed("the other servers stay in the farm", why).next(next));
             }

@@ -328,14 +328,17 @@ fn regression_a_farm_keeps_serving_while_its_units_do_not_start_without_it() {
     for server in &mut world.servers {
         server.fails_without_module = true;
     }
+    for mut interrupted in interruptions(&world, World::unprotect) {
+        interrupted.resume();
+        assert!(interrupted.stored.is_none() && interrupted.servers[1].is_started);
+    }
     world.unprotect().unwrap().unwrap_err();
-    world.resume();
-    assert!(world.servers[1].is_started && world.servers[2].is_started);
+    assert!(world.stored.is_none() && world.servers[1].is_started && world.servers[2].is_started);
     for server in &mut world.servers {
         server.fails_without_module = false;
     }
     world.servers[2].is_down = true;
-    world.resume();
+    world.unprotect().unwrap().unwrap();
     assert!(world.runs_without_module() && world.servers[1].runs_without_module);
 }
 

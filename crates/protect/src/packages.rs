@@ -116,9 +116,19 @@ impl Manager {
 
     pub(crate) fn files(self, package: &str) -> Result<Vec<PathBuf>> {
         let text = match self {
-            Manager::Dpkg => Program::new("dpkg-query", &["--listfiles", "--", package])
-                .expecting(&[0, 1])
-                .run()?,
+            Manager::Dpkg => {
+                // The bare name is ambiguous if the package is installed for several architectures.
+                let query = Program::new(
+                    "dpkg-query",
+                    &["--show", "--showformat=${binary:Package}\n", "--", package],
+                );
+                let names = query.expecting(&[0, 1]).run()?;
+                if names.is_empty() {
+                    return Ok(Vec::new());
+                }
+                let query = Program::new("dpkg-query", &["--listfiles", "--"]).args(names.lines());
+                query.expecting(&[0, 1]).run()?
+            }
             Manager::Rpm => Program::new("rpm", &["-ql", "--", package])
                 .expecting(&[0, 1])
                 .run()?,

@@ -61,7 +61,7 @@ pub(super) fn server_name(cluster_id: [u8; 16], server: ServerId) -> ServerName<
         .expect("digits, hexadecimals and fixed words make a DNS name")
 }
 
-/// The role in a certificate. Releases before 0.4 give a restricted witness no access at all.
+/// The role in a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// See [`MemberKind::Server`].

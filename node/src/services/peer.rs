@@ -35,6 +35,7 @@ use super::rpc::lookup::{
 use super::rpc::refusal::{Refusal, chain, not_proposed};
 use crate::core::cluster::tiebreaker::partner;
 use crate::daemon::Daemon;
+use crate::daemon::program::VERSION;
 use crate::member::Member;
 use crate::modules::packages;
 use crate::security::{JoinToken, Role, Security};
@@ -143,12 +144,11 @@ impl PeerService {
         };
         let token = self.require_token(WHAT, &hashes).await?;
         let is_restricted = token == restricted;
-        if request.is_too_old() {
-            let why = format!(
-                "the new member runs a release before {PREVIOUS}, and a cluster upgrades one release at a time"
-            );
+        if !request.is_compatible() {
+            let why =
+                "the release of the new member is more than one apart from that of the cluster";
             return Err(Refusal::not_now(WHAT, why).next(format!(
-                "install release {PREVIOUS} or this one there, then join again"
+                "install release {VERSION} or {PREVIOUS} there, then join again"
             )));
         }
         let name: MemberName = parse(WHAT, "server name", &request.server)?;

@@ -281,6 +281,11 @@ impl Operation {
         self.steps = self.steps.iter().skip(1).copied().collect();
     }
 
+    /// Drops the remaining steps, so that only a new command continues.
+    pub fn abandon(&mut self) {
+        self.steps.clear();
+    }
+
     /// The present step has failed. Returns true if the plan continues, in order to restart the application as it was.
     pub fn undo(&mut self, view: &View, why: &str) -> bool {
         let is_farm = match self.steps.first() {

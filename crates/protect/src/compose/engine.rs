@@ -248,15 +248,25 @@ impl Client {
             .at("call", socket)?
             .at("call", socket)?
             .at("call", socket)?;
-        let body = match &String::from_utf8_lossy(response.body())[..] {
-            "" => Ok(Value::Null),
-            text => self.parse(text),
-        };
-        if response.status().is_success() {
-            return body;
+        let body = self.parse(&String::from_utf8_lossy(response.body()));
+        let kind = response.headers().get(http::header::CONTENT_TYPE);
+        match response.status().is_success() {
+            true if kind.is_some_and(|kind| kind == "application/json")
+                && !response.body().is_empty() =>
+            {
+                body
+            }
+            // Podman confirms some calls with the text "OK".
+            true => Ok(body.unwrap_or_default()),
+            false => Err(Error::new(
+                format!(
+                    "{}: {}",
+                    self.0.name(),
+                    text(&body.unwrap_or_default()["message"])
+                ),
+                self.hint(&["info"]),
+            )),
         }
-        let why = format!("{}: {}", self.0.name(), text(&body?["message"]));
-        Err(Error::new(why, self.hint(&["info"])))
     }
 }
 
@@ -278,13 +288,14 @@ mod tests {
                 "200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n[]\r\n0\r\n\r\n",
                 Ok("[]"),
             ),
+            ("200 OK\r\nContent-Type: text/plain\r\n\r\nOK\n", Ok("null")),
             ("204 No Content\r\n\r\n", Ok("null")),
             (
                 "200 OK\r\nContent-Length: 70\r\n\r\n{\"a\":1}",
                 Err("could not call"),
             ),
             (
-                "200 OK\r\n\r\n{\"a\":",
+                "200 OK\r\nContent-Type: application/json\r\n\r\n{\"a\":",
                 Err("docker has not responded with JSON"),
             ),
             (

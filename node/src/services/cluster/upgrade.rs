@@ -78,6 +78,7 @@ async fn begin(
             "skcli cluster leave    # on {name}; let it join again after the change"
         )));
     }
+    let mut releases = Vec::new();
     for id in state
         .members
         .keys()
@@ -85,6 +86,8 @@ async fn begin(
         .filter(|it| Some(*it) != restricted)
     {
         let program = programs::fit(daemon, &member, id, request.reboot, NOT_BEGUN).await?;
+        let both = program.on_disk.iter().chain([&program.version]);
+        releases.extend(both.map(|version| (version.clone(), state.name_of(id))));
         if program.on_disk.is_some() || request.all || request.reboot {
             let version = program.on_disk.unwrap_or_else(|| program.version.clone());
             let does = if request.reboot {
@@ -100,6 +103,7 @@ async fn begin(
             versions.insert(id, version);
         }
     }
+    programs::require_neighbours(&releases, NOT_BEGUN)?;
     // A server that has a turn gets its clients back by itself.
     let forgotten = Plan::of(&state)
         .filter(|former| {

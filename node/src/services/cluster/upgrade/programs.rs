@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use api::peer::v1::reporter_client::ReporterClient;
 use api::peer::v1::{ProgramReply, ProgramRequest};
-use api::release::skipped_between;
 use consensus::state::ServerId;
 use tonic::Status;
 
@@ -114,17 +113,35 @@ pub(super) async fn fit(
             Refusal::not_now(what, why).next(format!("on {name}: systemctl enable sidekick"))
         );
     }
-    // During the upgrade, each of these two versions meets that of this member.
-    for version in [&program.version].into_iter().chain(&program.on_disk) {
-        let mut others = [VERSION, &program.version].into_iter();
-        if let Some(release) = others.find_map(|other| skipped_between(version, other)) {
-            let why = format!(
-                "{name} has release {version}, and a cluster upgrades one release at a time"
-            );
-            return Err(Refusal::not_now(what, why).next(format!(
-                "install release {release} on {name}, then: systemctl restart sidekick"
-            )));
+    Ok(program)
+}
+
+/// `releases` has each version that a member runs or has installed, with the name of that member. Any two of them may meet.
+pub(super) fn require_neighbours(releases: &[(String, String)], what: &str) -> Result<(), Refusal> {
+    for (version, name) in releases {
+        for (other, other_name) in releases {
+            if let Some(release) = api::release::skipped_between(version, other) {
+                let why = format!(
+                    "{name} has release {version} and {other_name} has {other}, but a cluster upgrades one release at a time"
+                );
+                return Err(Refusal::not_now(what, why).next(format!(
+                    "install release {release} on every member, then: skcli cluster upgrade"
+                )));
+            }
         }
     }
-    Ok(program)
+    Ok(())
+}
+
+#[test]
+fn an_upgrade_skips_no_release() {
+    let check = |versions: &[&str]| {
+        let releases = versions
+            .iter()
+            .map(|version| (version.to_string(), "s1".to_owned()));
+        require_neighbours(&Vec::from_iter(releases), "")
+    };
+    assert!(check(&["0.4.0", "0.5.0", "0.4.1"]).is_ok());
+    let refusal = check(&["0.5.0", "0.6.0", "0.4.0"]).unwrap_err();
+    assert!(refusal.next_command().starts_with("install release 0.5 "));
 }

@@ -1,6 +1,6 @@
 //! `skcli module checkers on|off`: whether the failover rules of a module act.
 //!
-//! Each server keeps the switch for itself, because members of the first release cannot read a record with a new field.
+//! Each server keeps the switch for itself.
 
 use std::sync::Arc;
 

@@ -126,7 +126,10 @@ impl Order {
             Some(_) if self.request.dry_run => proposal.plan.push(Line::notice(format!(
                 "this replaces the module {module}, which has never run"
             ))),
-            Some(record) => unprotecting::remove(&self.cluster, record, member.id()).await?,
+            Some(record) => {
+                let host = record.hosts().min_by_key(|host| *host != member.id());
+                unprotecting::remove(&self.cluster, record, host.unwrap_or(member.id())).await?;
+            }
         }
         if self.request.dry_run {
             return Ok(Plan::from_iter(
@@ -227,6 +230,7 @@ impl Order {
         // An interrupted run has not seen the application start.
         if let [standby] = &View::of(state, &record.name, me).others[..]
             && standby.is_unfilled
+            && self.request.vm.is_empty()
             && !dry_run
         {
             start::start(&cluster.daemon, cluster.on("")).await?;

@@ -34,6 +34,8 @@ use crate::services::rpc::task;
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(3);
 /// The units have their own timeouts for stopping and starting.
 const RESTART_DEADLINE: Duration = Duration::from_secs(1800);
+/// A farm has no data to recover.
+const FARM_START_DEADLINE: Duration = Duration::from_secs(300);
 
 /// One change at a time. A command that is repeated after Ctrl-C waits for the first one.
 pub(super) static TURN: Mutex<()> = Mutex::const_new(());
@@ -109,7 +111,7 @@ impl Cluster {
     async fn await_start(
         &self,
         server: ServerId,
-        until: Until,
+        (until, deadline): (Until, Duration),
         problem: impl Future<Output = Option<Refusal>>,
     ) -> Result<(), Refusal> {
         let goal = WaitGoal {
@@ -118,7 +120,7 @@ impl Cluster {
             until,
         };
         tokio::select! {
-            started = wait_until(&self.daemon, &self.member, goal, RESTART_DEADLINE) => started.map(drop),
+            started = wait_until(&self.daemon, &self.member, goal, deadline) => started.map(drop),
             Some(refusal) = problem => Err(refusal),
         }
     }
@@ -160,9 +162,12 @@ impl Cluster {
 
     async fn record_source(&self, source: ServerId, others: &[ServerId]) -> Result<(), Refusal> {
         let rollout = self.rollout(&self.configuration().await?, source);
-        let settings = rollout.observe(source).await?.settings;
+        // The others have just started with their files, and the source is about to.
         for server in others.iter().chain([&source]) {
-            let (module, settings) = (self.module.to_string(), settings.clone());
+            let (module, settings) = (
+                self.module.to_string(),
+                rollout.observe(*server).await?.settings,
+            );
             self.run(*server, MarkLoaded { module, settings }).await?;
         }
         rollout.record_source(others).await
@@ -243,16 +248,24 @@ impl Site for Cluster {
                 _ = stop::stop(daemon, ModuleRequest { wait_s, ..request }).await?
             }
             Call::AwaitPrimary { is_strict: true } => {
-                self.await_start(server, Until::Leads, self.local_problem())
-                    .await?
+                self.await_start(
+                    server,
+                    (Until::Leads, RESTART_DEADLINE),
+                    self.local_problem(),
+                )
+                .await?
             }
             Call::AwaitPrimary { is_strict: false } => {
-                self.await_start(server, Until::TakesPart, async { None })
+                self.await_start(server, (Until::TakesPart, RESTART_DEADLINE), async { None })
                     .await?
             }
             Call::AwaitFarm => {
-                self.await_start(server, Until::TakesPart, self.farm_problem(server))
-                    .await?
+                self.await_start(
+                    server,
+                    (Until::TakesPart, FARM_START_DEADLINE),
+                    self.farm_problem(server),
+                )
+                .await?
             }
             Call::RequireCopy => {
                 let (_, record) = newest_mirror(member, UNFINISHED, module).await?;
