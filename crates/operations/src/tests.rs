@@ -29,7 +29,7 @@ type Report = Option<Result<String, Refusal>>;
 
 impl World {
     fn preparation(&self) -> Preparation<()> {
-        let (kind, configuration) = (self.kind, self.configuration());
+        let (kind, configuration) = (self.kind, &self.configuration);
         let mut application = Application {
             units: configuration.units.names.clone(),
             compose: configuration.compose.clone(),
@@ -45,16 +45,17 @@ impl World {
         Preparation {
             installation: Default::default(),
             application,
-            stack: Stack::of("shop", &configuration),
+            stack: Stack::of("shop", configuration),
             renumber: (kind == Kind::Units).then(Default::default),
             targets: targets.map(target).collect(),
         }
     }
 
     fn run_plan(&mut self, plan: Operation, is_resumed: bool) -> Report {
+        let needs_preparation = !is_resumed && plan.command == "protect";
         let shared = RefCell::new(self.clone());
         let mut runner = Runner::new(Fake(&shared), &"shop".parse().unwrap(), plan);
-        runner.memory.preparation = (!is_resumed).then(|| self.preparation());
+        runner.memory.preparation = needs_preparation.then(|| self.preparation());
         let result = runner.run(is_resumed).now_or_never();
         let cause = runner.memory.cause.map(|cause| cause.why().to_owned());
         let text = cause.unwrap_or(runner.memory.lines.printed().concat());
@@ -83,8 +84,9 @@ impl World {
     /// Each fault spoils at most one attempt.
     fn resume(&mut self) {
         for _ in 0..=self.faults.len() {
-            if let Some(plan) = self.stored.clone() {
-                self.run_plan(plan, true);
+            if let Some(plan) = &self.stored {
+                let stored = serde_json::to_string(plan).unwrap();
+                self.run_plan(serde_json::from_str(&stored).unwrap(), true);
             }
         }
     }
@@ -361,7 +363,7 @@ fn each_kind_says_what_its_release_leaves() {
         (Kind::Containers, "containers"),
         (Kind::Guest, "guest"),
     ] {
-        let workload = Workload::of("shop", &World::new(kind).configuration());
+        let workload = Workload::of("shop", &World::new(kind).configuration);
         let remains = Vec::from_iter(workload.when_uninstalled());
         assert!(workload.when_released().unwrap().contains(word));
         assert!(workload.guards().0.contains(word));

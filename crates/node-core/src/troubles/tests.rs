@@ -95,6 +95,19 @@ impl Scene {
         let report = Arc::make_mut(self.of(server).modules.entry("db".to_owned()).or_default());
         report.epoch = record.epoch.0;
         report.takes_clients = quality == Ready && state != Second;
+        let fine = || Some(api::peer::v1::ProbeOutcome::Confirmed.with(""));
+        report.probes = Some(api::peer::v1::ModuleProbes {
+            disk: fine(),
+            application: fine(),
+            service: Some(api::peer::v1::ServiceProbes {
+                clients: fine(),
+                listening: fine(),
+                files: fine(),
+                standby_ports: fine(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        });
         report.shown = Some(ServerModuleReply {
             state: state.into(),
             quality: quality.into(),

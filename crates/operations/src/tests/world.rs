@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use api::plan::Plan;
 use api::refusal::Refusal;
@@ -19,6 +20,28 @@ pub(super) enum Kind {
     Containers,
     Guest,
     Farm,
+}
+
+impl Kind {
+    fn configuration(self) -> Configuration {
+        const RFS: &str = r#"<rfs><replicated dir="/srv/shop"/></rfs>"#;
+        const UNITS: &str = r#"<systemd><unit name="shop.service"/></systemd>"#;
+        let (mode, body) = match self {
+            Kind::Units => ("mirror", [RFS, UNITS]),
+            Kind::Containers => (
+                "mirror",
+                [
+                    RFS,
+                    r#"<compose engine="docker" projects="shop" dir="/srv/shop"/>"#,
+                ],
+            ),
+            Kind::Guest => ("mirror", [RFS, r#"<guest name="shop"/>"#]),
+            Kind::Farm => ("farm", ["", UNITS]),
+        };
+        let body = body.concat();
+        let text = format!(r#"<safe><service mode="{mode}">{body}</service></safe>"#);
+        Configuration::parse(&text).unwrap().0
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -55,6 +78,7 @@ pub(super) struct Server {
 #[derive(Clone, Debug)]
 pub(super) struct World {
     pub(super) kind: Kind,
+    pub(super) configuration: Rc<Configuration>,
     /// The application runs on the first one.
     pub(super) servers: Vec<Server>,
     pub(super) installation: Option<u64>,
@@ -73,6 +97,7 @@ impl World {
         servers[0].runs_without_module = true;
         World {
             kind,
+            configuration: Rc::new(kind.configuration()),
             servers,
             installation: None,
             primary: None,
@@ -82,26 +107,6 @@ impl World {
             calls: 0,
             faults: Vec::new(),
         }
-    }
-
-    pub(super) fn configuration(&self) -> Configuration {
-        const RFS: &str = r#"<rfs><replicated dir="/srv/shop"/></rfs>"#;
-        const UNITS: &str = r#"<systemd><unit name="shop.service"/></systemd>"#;
-        let (mode, body) = match self.kind {
-            Kind::Units => ("mirror", [RFS, UNITS]),
-            Kind::Containers => (
-                "mirror",
-                [
-                    RFS,
-                    r#"<compose engine="docker" projects="shop" dir="/srv/shop"/>"#,
-                ],
-            ),
-            Kind::Guest => ("mirror", [RFS, r#"<guest name="shop"/>"#]),
-            Kind::Farm => ("light", ["", UNITS]),
-        };
-        let body = body.concat();
-        let text = format!(r#"<safe><service mode="{mode}">{body}</service></safe>"#);
-        Configuration::parse(&text).unwrap().0
     }
 
     fn has_run(&self) -> bool {
@@ -312,12 +317,12 @@ impl Site for Fake<'_> {
     }
 
     async fn configuration(&self) -> Result<Configuration, Refusal> {
-        self.attempt(true, |world| Ok(world.configuration())).await
+        self.attempt(true, |world| Ok((*world.configuration).clone()))
+            .await
     }
 
     async fn store(&self, plan: &Operation) -> Result<(), Refusal> {
-        self.write(|world| world.stored = serde_json::from_value(json!(plan)).unwrap())
-            .await
+        self.write(|world| world.stored = Some(plan.clone())).await
     }
 
     async fn stall(&self, failure: Failure) -> Result<(), Refusal> {

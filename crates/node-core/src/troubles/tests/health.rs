@@ -10,21 +10,6 @@ fn probes(scene: &mut Scene, server: ServerId) -> &mut ModuleProbes {
     Arc::make_mut(report).probes.get_or_insert_default()
 }
 
-fn probed() -> Scene {
-    let (mut scene, fine) = (Scene::well(), || Some(Confirmed.with("")));
-    probes(&mut scene, S2).disk = fine();
-    let primary = probes(&mut scene, S1);
-    primary.application = fine();
-    primary.service = Some(ServiceProbes {
-        clients: fine(),
-        listening: fine(),
-        files: fine(),
-        standby_ports: fine(),
-        ..ServiceProbes::default()
-    });
-    scene
-}
-
 #[test]
 fn missing_or_old_evidence_is_never_green() {
     let cases: [(Change, &str); 5] = [
@@ -50,7 +35,7 @@ fn missing_or_old_evidence_is_never_green() {
         ),
     ];
     for (change, expected) in cases {
-        let mut scene = probed();
+        let mut scene = Scene::well();
         change(&mut scene);
         assert_eq!(scene.look(0), expected);
     }
@@ -88,7 +73,7 @@ fn each_finding_about_a_guest_raises_its_alert() {
         ),
     ];
     for (change, expected) in cases {
-        let (mut scene, fine) = (probed(), || Some(Confirmed.with("")));
+        let (mut scene, fine) = (Scene::well(), || Some(Confirmed.with("")));
         service(&mut scene).guest_host = fine();
         probes(&mut scene, S1).guest = Some(GuestProbes {
             running: fine(),
@@ -103,7 +88,7 @@ fn each_finding_about_a_guest_raises_its_alert() {
 
 #[test]
 fn evidence_that_stays_missing_raises_an_alert() {
-    let mut scene = probed();
+    let mut scene = Scene::well();
     probes(&mut scene, S1).service = None;
     scene.look(0);
     assert!(
@@ -115,7 +100,7 @@ fn evidence_that_stays_missing_raises_an_alert() {
 
 #[test]
 fn the_sample_of_test_results_version_1_raises_its_alerts() {
-    let mut scene = probed();
+    let mut scene = Scene::well();
     let installation = u8::try_from(scene.story.record().installation).unwrap();
     let content = [
         b"\x0a\x11\x08",
@@ -137,4 +122,19 @@ fn the_sample_of_test_results_version_1_raises_its_alerts() {
     );
     probes(&mut scene, S1).differences = Some(0);
     assert!(scene.look(0).ends_with("| at_risk | drill_failed:db:s2!"));
+}
+
+#[test]
+fn a_new_alert_does_not_open_while_a_server_runs_the_previous_release() {
+    for (version, end) in [
+        ("0.4.0", "witness_trusted:w"),
+        ("0.5.0", "witness_trusted:w!"),
+    ] {
+        let mut scene = Scene::well();
+        scene.restrict(None);
+        scene.of(S1).member.version = version.to_owned();
+        scene.look(0);
+        let seen = scene.look(DAY_MS);
+        assert!(seen.ends_with(end), "{seen}");
+    }
 }

@@ -86,11 +86,11 @@ fn a_tiebreaker_that_works_now_may_still_not_allow_a_failover() {
         ),
         (
             |it| side(it, S2).expires_unix_ms = Some(it.now_unix_ms + DAY_MS),
-            "| at_risk | credentials_expire:s2",
+            "| at_risk | credentials_expire:s2!",
         ),
         (
             |it| side(it, S2).proxy_server = Some("s1".to_owned()),
-            "| at_risk | proxy_on_server:s1",
+            "| at_risk | proxy_on_server:s1!",
         ),
         (|it| side(it, S2).is_overdue = true, "| unknown |"),
     ];

@@ -13,7 +13,6 @@ use super::*;
 use crate::shell::cgroup::Cgroup;
 use crate::shell::scripts::{ScriptEnvironment, ScriptOutcome, Scripts};
 
-#[expect(dead_code, reason = "the tests of shell use the rest")]
 #[path = "../../../../../crates/shell/src/scripts/test_module.rs"]
 mod test_module;
 
