@@ -9,6 +9,7 @@ mod one_way;
 mod pair;
 mod restricted;
 mod stores;
+mod wires;
 
 use consensus::state::command::{CreateToken, DropSecondary, InstallModule, RemoveMember};
 use std::collections::{BTreeMap, BTreeSet};
