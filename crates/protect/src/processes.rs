@@ -51,6 +51,16 @@ pub(crate) fn all() -> Vec<Process> {
 }
 
 impl Process {
+    #[cfg(test)]
+    pub(crate) fn sample(name: &str, unit: &str) -> Process {
+        Process {
+            id: u32::MAX,
+            name: name.to_owned(),
+            unit: unit.to_owned(),
+            directory: "/nonexistent".into(),
+        }
+    }
+
     fn read(&self, file: &str) -> String {
         String::from_utf8_lossy(&fs::read(self.directory.join(file)).unwrap_or_default())
             .into_owned()

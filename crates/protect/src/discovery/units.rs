@@ -254,6 +254,54 @@ mod tests {
         Unit::parse(&text.replace(' ', "\n"))
     }
 
+    /// Prints the recorded blocks of the units that its arguments name or match.
+    const SYSTEMCTL: &str = r#"#!/bin/sh
+shift 3
+for pattern; do
+    for id in $(sed -n 's/^Id=//p' "$0.txt"); do
+        case $id in $pattern) awk -v RS= -v ORS='\n\n' -v line="Id=$id" 'index("\n" $0 "\n", "\n" line "\n")' "$0.txt" ;; esac
+    done
+done
+"#;
+
+    #[test]
+    fn an_application_is_found_in_the_recorded_output_of_systemctl() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let root = tempfile::tempdir().unwrap();
+        let program = root.path().join("bin/systemctl");
+        std::fs::create_dir(root.path().join("bin")).unwrap();
+        std::fs::write(&program, SYSTEMCTL).unwrap();
+        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let recorded = include_str!("../../testdata/outputs/systemctl-show.txt");
+        std::fs::write(program.with_extension("txt"), recorded).unwrap();
+        let database = "postgresql@17-main.service";
+        let found = |units: &str, without: &str, shop: &str| {
+            let request = Discover {
+                units: units.split_whitespace().map(str::to_owned).collect(),
+                without: without.split_whitespace().map(str::to_owned).collect(),
+                ..Discover::default()
+            };
+            let processes = [
+                Process::sample("postgres", database),
+                Process::sample(shop, "shop.service"),
+            ];
+            resolve(root.path(), &request, &processes)
+                .map_or_else(|error| error.why, |found| found.units.join(" "))
+        };
+        let services = format!("{database} shop.service");
+        assert_eq!(
+            found("shop postgresql", "", "server"),
+            format!("{services} nightly.timer")
+        );
+        assert_eq!(
+            found("shop postgresql", "nightly.timer", "server"),
+            services
+        );
+        assert_eq!(found("postgresql", "", "server"), database);
+        assert!(found("shop", "", "podman").starts_with("shop.service runs containers"));
+        assert!(found("systemd-journald", "", "server").contains("belongs to the server"));
+    }
+
     #[test]
     fn a_unit_starts_after_the_parts_of_a_wrapper() {
         let units = [

@@ -229,3 +229,45 @@ fn regression_a_container_between_two_restarts_is_adopted() {
         assert_eq!(history.is_wanted, expected, "{case:?}");
     }
 }
+
+#[test]
+fn the_recorded_states_of_both_engines_get_the_same_verdicts() {
+    for (engine, output) in [
+        (
+            module::Engine::Docker,
+            include_str!("../../../testdata/outputs/docker-inspect.json"),
+        ),
+        (
+            module::Engine::Podman,
+            include_str!("../../../testdata/outputs/podman-inspect.json"),
+        ),
+    ] {
+        let recorded: Vec<serde_json::Value> = serde_json::from_str(output).unwrap();
+        let verdicts = recorded.into_iter().map(|mut json| {
+            json["Name"] = "shop-worker-1".into();
+            let (worker, mut record) = (Container::new(json), sample());
+            record.containers.retain(|name, _| name == worker.name());
+            let history = &mut record.containers.get_mut(worker.name()).unwrap().history;
+            *history = History::new();
+            history.has_worked = true;
+            let judge = Judge {
+                client: Client(engine),
+                module: "shop",
+                now_unix_s: worker.started_unix_s() + 1,
+            };
+            match judge.all(&record, &[worker]) {
+                Verdict::Failed(finding, true) => format!("failed: {finding}"),
+                Verdict::Broken(finding) | Verdict::Halted(finding) => finding.why,
+                other => format!("{other:?}"),
+            }
+        });
+        let expected = [
+            "Running(0)",
+            "shop-worker-1 is paused",
+            "shop-worker-1 has exited with status 0",
+            "failed: shop-worker-1 has exited with status 1",
+            "failed: shop-worker-1 keeps restarting",
+        ];
+        assert_eq!(Vec::from_iter(verdicts), expected, "{engine:?}");
+    }
+}
