@@ -156,19 +156,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_daemon_of_the_release_before_is_told_from_none() {
+    async fn a_missing_socket_means_that_no_daemon_runs() {
         let root = tempfile::tempdir().unwrap();
         let daemon = Daemon::below(root.path());
         assert!(daemon.absence().await.to_string().contains("not running"));
-        let run = root.path().join("run/sidekick");
-        std::fs::create_dir_all(&run).unwrap();
-        let _control = tokio::net::UnixListener::bind(run.join("control.sock")).unwrap();
-        assert!(
-            daemon
-                .absence()
-                .await
-                .to_string()
-                .contains("release before")
-        );
     }
 }

@@ -61,7 +61,6 @@ async function support(order) {
   return { ...made, text: unzip("-Z1") + unzip("-p") };
 }
 
-// The first such channel needs an answer from every member, so this comes before the power cut.
 test("mail logs in with OAuth2, and a webhook has a format", { skip: noMail }, async () => {
   const { microsoft, google } = await receivers.tokens(mail.channel);
   await put("trial", { ...google, least: "critical" });

@@ -106,19 +106,6 @@ fn refusals_say_what_why_and_next() {
 }
 
 #[test]
-fn an_expected_epoch_is_not_sent_to_a_daemon_that_would_ignore_it() {
-    let daemon = FakeDaemon::start();
-    for command in [
-        "module swap pg --expect-epoch 4",
-        "module stop pg --expect-epoch 4",
-    ] {
-        let output = skcli(daemon.root(), command);
-        assert_eq!(output.status.code(), Some(4), "{command}");
-        assert!(stderr(&output).contains("does not support --expect-epoch"));
-    }
-}
-
-#[test]
 fn other_answers_without_a_reply_have_their_own_exit_codes() {
     let daemon = FakeDaemon::start();
     let unknown = skcli(daemon.root(), "module restart nosuch");

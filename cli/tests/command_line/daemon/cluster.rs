@@ -154,12 +154,9 @@ impl Cluster for Calls {
         _: Request<ClusterStateRequest>,
     ) -> Result<Response<ClusterStateReply>, Status> {
         if self.has_left.load(Ordering::SeqCst) {
-            let why = "this server belongs to no cluster".to_owned();
-            return Err(super::module::refuse(
-                Code::FailedPrecondition,
-                "no state",
-                why,
-            ));
+            let refusal =
+                api::refusal::Refusal::not_now("no state", "this server belongs to no cluster");
+            return Err(refusal.kind("no_cluster").into());
         }
         if !self.is_member {
             return Err(Status::failed_precondition("there is no cluster"));
