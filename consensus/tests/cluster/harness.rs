@@ -18,7 +18,6 @@ use consensus::state::{
 use consensus::{
     Consensus, LogPosition, OpenError, Options, Peer, Restricted, StartError, StoreHistory, Trust,
 };
-use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};

@@ -11,7 +11,7 @@ use api::v1::{
     TiebreakerView, UnsetTiebreakerRequest,
 };
 use std::sync::atomic::{AtomicBool, Ordering};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 pub(super) struct Calls {
     is_member: bool,
