@@ -50,7 +50,7 @@ pub struct Footprint {
     pub foreign: Vec<SocketAddr>,
     /// Directories and volumes with data that is not replicated.
     pub outside: BTreeSet<String>,
-    /// See [`plugins::loaded_by`].
+    /// See `plugins::loaded_by`.
     pub plugins: BTreeSet<String>,
     pub has_processes: bool,
     /// The processor time of its processes and their finished children, plus a second for each 10 MB that they have read or written.
