@@ -32,7 +32,7 @@ impl Workload {
         }
     }
 
-    /// What is true after [`Workload::release`]. `None` if only the module's scripts can run the application.
+    /// What is true after its release. `None` if only the module's scripts can run the application.
     pub fn when_released(&self) -> Option<String> {
         match (&self.guest, &self.stack, &self.units.start[..]) {
             (Some(guest), ..) => Some(format!(
