@@ -198,7 +198,7 @@ pub(crate) async fn hand_over(
             better = outlook.successor_of_uncalled();
         }
         if let Some(successor) = next_successor(last, term, now, better, &outlook.hears) {
-            info!(%successor, term, "hand leadership to a voter that reaches more voters");
+            info!(%successor, term, is_uncalled, "hand leadership to a voter that is better connected");
             last = Some(LeadershipTransfer {
                 term,
                 successor,

@@ -70,7 +70,7 @@ impl Workload {
         }
     }
 
-    /// What else `protect` has changed on the other server for good.
+    /// What else `protect` has changed permanently on the other server.
     pub fn other_remains(&self) -> Option<&'static str> {
         self.guest.is_none().then_some("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced")
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use store::StateFile;
 
 use crate::error::{Context as _, Result};
-use crate::files::{Choice, Listing, Local, Scope, Set, Snapshot, Update};
+use crate::files::{Choice, Entry, Listing, Local, Scope, Set, Snapshot, Update};
 use crate::standby::Adjust;
 use starts::Digest;
 
@@ -33,7 +33,10 @@ pub struct Fallback {
 #[derive(Serialize, Deserialize)]
 struct Reversal {
     saved_in: PathBuf,
-    /// When each reverted file was written; `None` if it was removed. Empty until all are done.
+    /// The [`Entry::write_mark`] of each reverted file; `None` if it was removed.
+    #[serde(default)]
+    written: BTreeMap<PathBuf, Option<u64>>,
+    /// Release 0.4 stored the change times instead, and none until all files were reverted.
     changed_unix_ms: BTreeMap<PathBuf, Option<i64>>,
     /// Until the application has started with the earlier settings, this revert is only a trial.
     #[serde(default)]
@@ -88,10 +91,18 @@ fn set_reversal(root: &Path, module: &str, reversal: Option<&Reversal>) -> Resul
 impl Reversal {
     /// The reverted files that nobody has written since.
     fn untouched<'a>(&'a self, settings: &'a Snapshot) -> impl Iterator<Item = &'a PathBuf> {
-        let all = self.changed_unix_ms.iter();
-        all.filter(|(path, time)| settings.changed_unix_ms(path) == **time)
+        let marks = self.written.iter();
+        let by_mark = marks.filter(|(path, mark)| write_mark(settings, path) == **mark);
+        let times = self.changed_unix_ms.iter();
+        let by_time = times.filter(|(path, time)| settings.changed_unix_ms(path) == **time);
+        by_mark
             .map(|(path, _)| path)
+            .chain(by_time.map(|(path, _)| path))
     }
+}
+
+fn write_mark(settings: &Snapshot, path: &Path) -> Option<u64> {
+    settings.entry(path).map(Entry::write_mark)
 }
 
 /// Whether a [`ConcludeTrial`] may be due. It reads only the daemon's own directory.
@@ -112,7 +123,8 @@ impl EndReversal {
 /// Where the newer settings are saved, until each file that a [`Revert`] has changed is written again.
 pub(crate) fn reverted(root: &Path, module: &str, settings: &Snapshot) -> Result<Option<PathBuf>> {
     let lasting = reversal(root, module)?.filter(|reversal| {
-        reversal.changed_unix_ms.is_empty() || reversal.untouched(settings).next().is_some()
+        reversal.written.is_empty() && reversal.changed_unix_ms.is_empty()
+            || reversal.untouched(settings).next().is_some()
     });
     Ok(lasting.map(|reversal| reversal.saved_in))
 }
@@ -192,8 +204,12 @@ impl Revert {
             return Ok(false);
         }
         // The record comes first, so that a crash leaves no reverted settings without it.
-        let mut reversal = Reversal {
+        let marks = paths
+            .iter()
+            .map(|path| (path.clone(), write_mark(&earlier, path)));
+        let reversal = Reversal {
             saved_in: update.saved_in(root, module, &self.backup),
+            written: marks.collect(),
             changed_unix_ms: BTreeMap::new(),
             trial: Some(Trial {
                 newer,
@@ -202,10 +218,6 @@ impl Revert {
         };
         set_reversal(root, module, Some(&reversal))?;
         apply(root, module, update, self.backup)?;
-        let reverted = current(root, module, matching, Some(&earlier))?;
-        let times = paths.iter().map(|path| reverted.changed_unix_ms(path));
-        reversal.changed_unix_ms = paths.iter().cloned().zip(times).collect();
-        set_reversal(root, module, Some(&reversal))?;
         Ok(true)
     }
 }
@@ -236,10 +248,7 @@ impl ConcludeTrial {
             return set_reversal(root, module, Some(&reversal));
         }
         let present = current(root, module, &self.matching, Some(&newer))?;
-        let choice = match reversal.changed_unix_ms.is_empty() {
-            true => Choice::All,
-            false => Choice::Paths(reversal.untouched(&present).cloned().collect()),
-        };
+        let choice = Choice::Paths(reversal.untouched(&present).cloned().collect());
         let scope = Scope::of(Set::Settings, &self.matching);
         let update = newer.update_for(&present, &scope, &choice);
         apply(root, module, update, self.backup)?;

@@ -33,6 +33,7 @@ use crate::error::{Error, Result};
 use crate::task::Task;
 use crate::{guard, paths, tree};
 pub use content::{ListContent, Listing};
+pub(crate) use decision::is_mass_removal;
 pub use decision::{Choice, Comparison, Damage, Held, Party};
 use entry::Content;
 pub use entry::Entry;

@@ -56,7 +56,9 @@ impl Listeners {
         own.retain(|process| is_among(&process.unit, &units));
         let Some(protocol) = protocol else {
             let mut all = self.unchecked(own.iter(), port);
-            all.retain(|address| !address.ip().is_loopback());
+            all.retain(|address| {
+                !address.ip().is_loopback() && module::is_fixed_port(address.port())
+            });
             return Ok(all);
         };
         // A database responds to any request, so only the name of its program shows its protocol.
@@ -89,7 +91,7 @@ impl Listeners {
         processes: impl Iterator<Item = &'a Process>,
         port: u16,
     ) -> Vec<SocketAddr> {
-        let listeners = processes::listeners(processes).into_iter();
+        let listeners = processes::all_listeners(processes).into_iter();
         let mut all =
             Vec::from_iter(listeners.filter_map(|(address, is_tcp)| is_tcp.then_some(address)));
         all.retain(|address| address.port() == port || !self.checked.contains(&address.port()));
@@ -97,6 +99,7 @@ impl Listeners {
             (
                 address.port() != port,
                 address.ip().is_loopback(),
+                !module::is_fixed_port(address.port()),
                 address.port(),
                 address.is_ipv6(),
             )

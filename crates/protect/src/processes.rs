@@ -183,8 +183,17 @@ pub(crate) fn has_remote_clients(processes: &[Process]) -> bool {
     })
 }
 
-/// The TCP and UDP addresses on which `processes` wait for clients. `true` means TCP.
+/// The TCP and UDP addresses with fixed ports on which `processes` wait for clients. `true` means TCP.
 pub(crate) fn listeners<'a>(
+    processes: impl IntoIterator<Item = &'a Process>,
+) -> BTreeSet<(SocketAddr, bool)> {
+    let mut all = all_listeners(processes);
+    all.retain(|(address, _)| module::is_fixed_port(address.port()));
+    all
+}
+
+/// As [`listeners`], with the ports that the kernel may have assigned.
+pub(crate) fn all_listeners<'a>(
     processes: impl IntoIterator<Item = &'a Process>,
 ) -> BTreeSet<(SocketAddr, bool)> {
     let inodes = BTreeSet::from_iter(processes.into_iter().flat_map(Process::sockets));
@@ -193,9 +202,7 @@ pub(crate) fn listeners<'a>(
         .flat_map(|it| it.0)
         .filter(|it| it.remote_address.port() == 0)
         .map(|it| (it.inode, it.local_address, false));
-    let own = tcp.chain(udp).filter(|(inode, address, _)| {
-        inodes.contains(inode) && module::is_fixed_port(address.port())
-    });
+    let own = tcp.chain(udp).filter(|(inode, ..)| inodes.contains(inode));
     own.map(|(_, address, is_tcp)| {
         (
             SocketAddr::new(address.ip().to_canonical(), address.port()),

@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 pub(crate) const PROPERTIES: &str = "--property=Id,Names,Description,LoadState,ActiveState,Result,ConditionResult,UnitFileState,FragmentPath,SourcePath,\
     DropInPaths,Transient,Type,MainPID,Accept,Listen,Triggers,TriggeredBy,ConsistsOf,Requires,Wants,BindsTo,PartOf,After,User,Group,SupplementaryGroups,DynamicUser,RootDirectory,\
     RootImage,BindPaths,StateDirectory,ConfigurationDirectory,WorkingDirectory,ReadWritePaths,Environment,EnvironmentFiles,ExecStart,ExecStartPre,ExecStartPost,\
-    ExecStop,ExecReload,InvocationID,SubState,Job,NRestarts,ExecMainCode,ExecMainStatus,ConditionTimestampMonotonic,ActiveEnterTimestampMonotonic";
+    ExecStop,ExecReload,InvocationID,SubState,Job,NRestarts,ExecMainCode,ExecMainStatus,ConditionTimestampMonotonic,ActiveEnterTimestampMonotonic,\
+    InactiveExitTimestampMonotonic,ExecMainStartTimestampMonotonic";
 
 /// The properties of a unit.
 #[derive(Clone, Debug, Default)]

@@ -540,8 +540,19 @@ impl Plan {
                 next: format!("skcli module config {module}"),
             });
         }
+        let [had_libvirt, has_libvirt] = [&installed.files, &wish.files].map(|files| {
+            files
+                .get("bin/common")
+                .is_some_and(|text| String::from_utf8_lossy(text).contains("uses_libvirt"))
+        });
+        let drops_libvirt = had_libvirt && !has_libvirt;
         if installed.has_other_directories {
             self.pending.push(format!("{module} keeps its configuration, because the file has different replicated directories; correct the file, or: skcli module config {module} PACKAGE"));
+        } else if !is_configured
+            && drops_libvirt
+            && state.servers.iter().all(|host| host.server != goal.me)
+        {
+            self.pending.push(format!("{module} keeps its scripts, because only its servers can see whether its guest needs them; next: the same command on one of those"));
         } else if !is_configured {
             let module = module.clone();
             self.steps.push(Step::Configure { module, files });

@@ -145,7 +145,7 @@ impl Wish {
             .map(|directory| directory.join(vm::DEFINITION));
         if let Some(path) = definitions
             .filter(|_| filling.template.name == "vm")
-            .find(|path| path.exists())
+            .find(|path| path.try_exists().unwrap_or(true))
         {
             return Err(format!(
                 "the template vm does not start {}; convert an installed module with `skcli protect --vm {name}`, and write `protect: {{vm: {name}}}` in a cluster file; create a new one with `skcli module new`, without --install",

@@ -9,9 +9,10 @@ use crate::state::{Command, TiebreakerKind};
 impl VoteKeeper {
     /// True when this server, as the leader, may append `command`, which it received at `arrived`.
     ///
-    /// Some commands leave only one copy in sync. If the other server took the third vote and committed such a command, that copy's server
-    /// would never learn of it, and neither server could serve. So the command waits until the copy's server holds the vote, or until a
-    /// heartbeat that was sent after the command arrived has had a response. A broken link therefore cannot have caused the command.
+    /// A drop or a takeover leaves only the proposer's copy in sync. Suppose that s1 proposes one and no longer receives the log. If s2
+    /// took the third vote and committed it, s1 would never learn of that, and neither server could serve. So the command waits until
+    /// its proposer holds the vote, or until a heartbeat that was sent after the command arrived has had a response. A broken link
+    /// therefore cannot have caused the command. The other server's declarations wait in the same way.
     #[must_use]
     pub fn may_append(&self, command: &Command, arrived: BootTime) -> bool {
         let proposer = match command {

@@ -111,8 +111,13 @@ fn read_tcp(
         return Ok(None);
     }
     let protocol = reading.value(element, "protocol")?;
-    let kind = protocol.as_ref().map_or("port", |value| &value.text);
-    let follows = reading.is_created_by_protect && is_named_by_protect(&resource.id, kind);
+    let (kind, when_of_protect) = match &protocol {
+        Some(value) => (value.text.as_str(), When::Prim),
+        None => ("port", When::Both),
+    };
+    let follows = reading.is_created_by_protect
+        && when == when_of_protect
+        && is_named_by_protect(&resource.id, kind);
     let mut host = target(to, reading)?;
     if follows && let Some(present) = successor(&host, virtual_addresses) {
         let text = format!(

@@ -109,24 +109,31 @@ pub fn at_new_hosts(old: &[Checker], new: &[Checker], gone: &[String]) -> Vec<Ch
     kept
 }
 
-/// The first checker of `new` that still tests a virtual IP of `old` which `new` lacks, with that address.
-pub fn of_removed_address<'a>(
-    old: &Configuration,
-    new: &'a Configuration,
-) -> Option<(&'a Checker, IpAddr)> {
+/// The virtual IPs of `old` that `new` lacks.
+pub fn removed_addresses(old: &Configuration, new: &Configuration) -> Vec<IpAddr> {
     let mut removed = old.addresses();
     removed.retain(|address| !new.addresses().contains(address));
-    new.watching.checkers.iter().find_map(|checker| {
+    removed
+}
+
+/// The first checker of `module` that tests one of `addresses`, with that address.
+pub fn of_address<'a>(
+    module: &'a Configuration,
+    addresses: &[IpAddr],
+) -> Option<(&'a Checker, IpAddr)> {
+    module.watching.checkers.iter().find_map(|checker| {
         let tested = match &checker.probe {
-            Probe::Tcp { host, .. } | Probe::Ping { host } => {
-                host.split(',').filter_map(|ip| ip.parse().ok()).collect()
-            }
+            Probe::Tcp { host, .. }
+            | Probe::Ping { host }
+            | Probe::Module {
+                host: Some(host), ..
+            } => host.split(',').filter_map(|ip| ip.parse().ok()).collect(),
             Probe::Address { address }
             | Probe::OwnAddress { address }
             | Probe::Connections { address } => vec![*address],
-            // These name a subnet, another module, or no address at all.
+            // These name a subnet, or no address at all.
             Probe::Interface { .. }
-            | Probe::Module { .. }
+            | Probe::Module { host: None, .. }
             | Probe::SplitBrain { .. }
             | Probe::Path { .. }
             | Probe::Mount { .. }
@@ -136,7 +143,7 @@ pub fn of_removed_address<'a>(
         };
         let address = tested
             .into_iter()
-            .find(|address| removed.contains(address))?;
+            .find(|address| addresses.contains(address))?;
         Some((checker, address))
     })
 }
@@ -190,7 +197,8 @@ mod tests {
         let old = package(&[vip], &[]);
         let left = |edits: &[(&str, &str)]| {
             let new = package(&[&[vip], edits].concat(), &[]);
-            let found = of_removed_address(old.configuration(), new.configuration());
+            let removed = removed_addresses(old.configuration(), new.configuration());
+            let found = of_address(new.configuration(), &removed);
             found.map(|(checker, address)| format!("{} {address}", checker.resource))
         };
         let moved = ("10.0.0.100", "10.0.0.101");

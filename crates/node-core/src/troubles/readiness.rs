@@ -293,7 +293,8 @@ fn mount_inside(input: &HealthInput<'_>, record: &Outline, server: ServerId) -> 
             "skcli module stop {module} --server {server} --wait 300 && skcli module start {module} --server {server}    # after fixing that mount"
         ),
         false => format!(
-            "skcli module config {module} --export DIRECTORY    # add <replicated dir=\"{point}\"/>, then: skcli module config {module} DIRECTORY"
+            "skcli module config {module} --export DIRECTORY    # add <replicated dir=\"{}\"/>, then: skcli module config {module} DIRECTORY",
+            module::literal(point)
         ),
     };
     Some(Finding::new(

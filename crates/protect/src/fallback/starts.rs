@@ -84,6 +84,14 @@ fn state_of(unit: &Unit, age: Duration, is_listening: impl Fn() -> bool) -> Opti
     })
 }
 
+/// How long ago a service began to read its settings, and how long it has been active. During a start, the second is that of its
+/// previous run.
+fn ages(unit: &Unit, uptime: Duration) -> [Duration; 2] {
+    let since = |name| uptime.saturating_sub(Duration::from_micros(unit.number(name)));
+    let age = since("InactiveExitTimestampMonotonic").min(since("ExecMainStartTimestampMonotonic"));
+    [age, since("ActiveEnterTimestampMonotonic")]
+}
+
 fn services(root: &Path, module: &str) -> Result<Vec<Part>> {
     let guard = Guard::new(root, module);
     let names = guard.units();
@@ -99,8 +107,7 @@ fn services(root: &Path, module: &str) -> Result<Vec<Part>> {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     let uptime = Duration::try_from(now).unwrap_or_default();
     let part = |unit: &Unit| {
-        let since = Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"));
-        let age = uptime.saturating_sub(since);
+        let [age, active_for] = ages(unit, uptime);
         let is_listening = || {
             let all = processes::all();
             !processes::listeners(all.iter().filter(|process| process.unit == unit.id())).is_empty()
@@ -112,7 +119,7 @@ fn services(root: &Path, module: &str) -> Result<Vec<Part>> {
         });
         Some(Part {
             run: unit.get("InvocationID").to_owned(),
-            state: match state_of(unit, age, is_listening)? {
+            state: match state_of(unit, active_for, is_listening)? {
                 State::Started if has_old_commands => State::Interrupted,
                 state => state,
             },
@@ -297,7 +304,11 @@ pub(crate) fn learn(
             let file = file(root, module, SETTINGS);
             file.write_json(fallback).at("write", file.path())?;
         }
-        let added = started.iter().filter(|set| starts.add(**set));
+        // A full list has dropped the sets before the last common one, and they must not displace newer ones.
+        let last_common = started.iter().rposition(|set| starts.started.contains(set));
+        let dropped = last_common.filter(|_| starts.started.len() == STARTED_MAX);
+        let newer = started.iter().skip(dropped.unwrap_or(0));
+        let added = newer.filter(|set| starts.add(**set));
         Ok(added.count() > 0)
     });
     learnt.map(drop)

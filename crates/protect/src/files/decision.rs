@@ -14,9 +14,6 @@ use super::ledger::{Agreement, History, Ledger, Past, Record, Scope, Set, is_wit
 use super::{Entry, Snapshot, Update};
 use crate::{paths, tree};
 
-/// A directory with fewer files may lose half of them in an ordinary edit.
-const VANISHED_MIN: usize = 10;
-
 /// One of the two servers.
 #[derive(Clone, Copy)]
 pub struct Party<'a> {
@@ -297,20 +294,27 @@ impl Comparison {
         }
     }
 
-    /// Keeps only the records of the files that are already equal, for a change that must not be copied yet.
+    /// Keeps only the records of the files that are already equal, for a change that must not be copied yet. With damage it keeps
+    /// none, so that the next comparison finds it again.
     pub fn postpone(&mut self) {
         let copied = BTreeSet::from_iter(self.update.paths().cloned());
         let mut theirs = self.update.agreement.take();
+        if self.damage.is_some() {
+            (self.for_source, theirs) = (None, None);
+        }
         for agreement in [&mut self.for_source, &mut theirs].into_iter().flatten() {
             agreement.records.retain(|path, _| !copied.contains(path));
-            // Otherwise the next comparison would miss the damage.
-            agreement.volumes.take_if(|_| self.damage.is_some());
         }
         self.update = Update {
             agreement: theirs,
             ..Update::default()
         };
     }
+}
+
+/// Whether the loss of `removed` of `before` files or users looks like a fault. An ordinary edit may remove most of a few.
+pub(crate) fn is_mass_removal(removed: usize, before: usize) -> bool {
+    removed >= 10 && removed * 2 > before
 }
 
 fn is_superseded(row: &Row<'_>) -> bool {
@@ -354,7 +358,8 @@ fn rows<'a>(scope: &Scope, source: Party<'a>, target: Party<'a>) -> Rows<'a> {
     paths.into_iter().map(row).collect()
 }
 
-/// The directories that an operator has added to the content of a farm since the target's last agreement. That was a choice too.
+/// The directories that an operator has added to the content of a farm since the target's last agreement. By adding them, the operator
+/// has chosen the source's files there.
 fn added_content(scope: &Scope, target: Party<'_>, rows: &Rows<'_>) -> BTreeSet<PathBuf> {
     let has_agreed = target
         .past
@@ -429,16 +434,15 @@ fn below<'a, 'b>(rows: &'b Rows<'a>, top: &'b Path) -> impl Iterator<Item = &'b 
         .map(|(_, row)| row)
 }
 
+/// The source is judged by its own records, also where the target has lost the same files. Otherwise it would record the loss as an
+/// agreed change, and pass that on to the next server.
 fn damage(scope: &Scope, source: Party<'_>, target: Party<'_>, rows: &Rows<'_>) -> Option<Damage> {
     let was_present = |state: &State<'_>| state.stored.is_some_and(|old| old.version.is_some());
     // A new file system with the same files is no damage.
-    let on_other_volume = |party: Party<'_>, is_source: bool| {
-        party.changed_volumes().into_iter().rev().find(|point| {
-            below(rows, point).any(|row| {
-                let state = if is_source { &row.source } else { &row.target };
-                row.outcome != Outcome::Equal && state.is_changed && was_present(state)
-            })
-        })
+    let is_altered = |state: &State<'_>| state.is_changed && was_present(state);
+    let on_other_volume = |party: Party<'_>, is_affected: &dyn Fn(&Row<'_>) -> bool| {
+        let mut points = party.changed_volumes().into_iter().rev();
+        points.find(|point| below(rows, point).any(is_affected))
     };
     let has_vanished = |top: &&PathBuf| {
         let rows = below(rows, top);
@@ -448,13 +452,17 @@ fn damage(scope: &Scope, source: Party<'_>, target: Party<'_>, rows: &Rows<'_>) 
             present.clone().count(),
             present.clone().any(|entry| !entry.is_directory()),
         );
-        let removes_files = rows.clone().any(|row| {
-            row.outcome == Outcome::Copied
-                && (row.source.is_changed || row.source.stored.is_none())
-                && row.source.entry.is_none()
-                && row.target.entry.is_some_and(|entry| !entry.is_directory())
+        let mut missing = rows.clone().filter(|row| row.source.entry.is_none());
+        let removes_files = missing.any(|row| match row.target.entry {
+            Some(entry) => {
+                row.outcome == Outcome::Copied
+                    && (row.source.is_changed || row.source.stored.is_none())
+                    && !entry.is_directory()
+            }
+            // An operator may have removed it on both servers, unless the target is new.
+            None => is_altered(&row.source) && row.target.stored.is_none(),
         });
-        removes_files && (!has_files || before >= now + VANISHED_MIN && now * 2 < before)
+        removes_files && !has_files || is_mass_removal(before.saturating_sub(now), before)
     };
     let vanished = || scope.tops.iter().find(has_vanished).cloned();
     let moved = |(path, row): (&&Path, &Row<'_>)| {
@@ -474,9 +482,11 @@ fn damage(scope: &Scope, source: Party<'_>, target: Party<'_>, rows: &Rows<'_>) 
             set: source.past?.set,
         })
     };
-    on_other_volume(source, true)
+    let differs_on_target =
+        |row: &Row<'_>| row.outcome != Outcome::Equal && is_altered(&row.target);
+    on_other_volume(source, &|row| is_altered(&row.source))
         .map(Damage::SourceVolume)
         .or_else(|| rows.iter().find_map(moved))
         .or_else(|| vanished().map(Damage::Vanished))
-        .or_else(|| on_other_volume(target, false).map(Damage::TargetVolume))
+        .or_else(|| on_other_volume(target, &differs_on_target).map(Damage::TargetVolume))
 }

@@ -29,7 +29,7 @@ pub struct Entry {
     /// The SELinux label. It is copied with the file, but not compared.
     pub(super) label: Option<String>,
     pub(super) modified_unix_s: i64,
-    /// The last change of content or attributes. It is never compared with a time of another server.
+    /// The last change of content or attributes. It never decides which of two versions is the newer one.
     pub(super) changed_unix_ms: i64,
     /// `None` in the entries of release 0.4, which did not read them. A file that such an entry replaces keeps its own.
     #[serde(default)]
@@ -199,6 +199,15 @@ impl Entry {
             xattrs.add_to(&mut hasher);
         }
         short_digest(&hasher)
+    }
+
+    /// Changes when the file is written, even with the same content, but not when only its attributes change. A copy has the same one.
+    pub(crate) fn write_mark(&self) -> u64 {
+        let mut hasher = blake3::Hasher::new();
+        if matches!(self.content, Content::File(_)) {
+            hasher.update(&self.modified_unix_s.to_le_bytes());
+        }
+        short_digest(hasher.update(&self.bytes()))
     }
 
     pub(super) fn version(&self) -> Version {

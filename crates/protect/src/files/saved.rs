@@ -25,6 +25,8 @@ const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 const AGE_MAX: TimeDelta = TimeDelta::days(30);
 /// The newest sets of a module are never too old, so that a wrong clock cannot remove them.
 const SETS_MIN: usize = 10;
+/// Of the sets that the source has superseded. Their directories take space too, and each copy reads them.
+const ROUTINE_SETS_MAX: usize = 1000;
 /// A listing names this many files of a set, and this many sets.
 const FILES_LISTED_MAX: usize = 100;
 const SETS_LISTED_MAX: usize = 200;
@@ -172,7 +174,7 @@ fn all_sets(root: &Path) -> Vec<SavedSet> {
         .collect()
 }
 
-/// Removes the sets of the same module that are too old or too large when `newest` is added. The sets of release 0.4 stay.
+/// Removes the sets of the same module that are too old, too large or too many when `newest` is added. The sets of release 0.4 stay.
 pub(super) fn prune(host: &impl Host, newest: &SavedSet) -> Result<()> {
     let (root, Some(now)) = (host.root(), newest.time()) else {
         return Ok(());
@@ -192,7 +194,8 @@ pub(super) fn prune(host: &impl Host, newest: &SavedSet) -> Result<()> {
     for (index, set) in sets.iter().enumerate() {
         total_bytes += routine_bytes(set)?;
         let is_old = index + 1 >= SETS_MIN && set.time().is_some_and(|time| now - time > AGE_MAX);
-        if is_old || set.part(2).is_none() && total_bytes > bytes_max {
+        let is_excess = total_bytes > bytes_max || index + 1 >= ROUTINE_SETS_MAX;
+        if is_old || set.part(2).is_none() && is_excess {
             host.change(|| tree::unless_missing(fs::remove_dir_all(set.directory(root))))
                 .at("remove", set.directory(root))?;
         }

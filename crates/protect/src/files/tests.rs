@@ -168,6 +168,89 @@ fn regression_a_damaged_source_is_noticed() {
 }
 
 #[test]
+fn regression_a_loss_is_not_agreed_with_a_server_that_lacks_the_files_too() {
+    let site = agreed(Set::Content, "echo 1 >index; echo 1 >v/photo");
+    for index in [0, 1] {
+        site.toggle_volume(index);
+    }
+    for _ in 0..2 {
+        let mut comparison = site.compare(0, &Choice::None);
+        assert_eq!(
+            comparison.damage,
+            Some(Damage::SourceVolume(site.top().join("v")))
+        );
+        comparison.postpone();
+        site.apply(0, comparison).unwrap();
+    }
+
+    let site = agreed(Set::Content, "echo 1 >index");
+    for index in [0, 1] {
+        site.sh(index, "rm index");
+    }
+    assert_eq!(site.compare(0, &Choice::None).damage, None);
+    site.sh(1, "rm -r ../../root1/var");
+    let damage = site.compare(0, &Choice::None).damage;
+    assert_eq!(damage, Some(Damage::Vanished(site.top().to_owned())));
+}
+
+#[test]
+fn regression_a_stage_on_an_unmounted_volume_is_finished_when_it_returns() {
+    for step in 0.. {
+        let site = agreed(Set::Content, "echo old >v/photo");
+        let before = site.tree(1);
+        site.sh(0, "echo new >v/photo");
+        let comparison = site.compare(0, &Choice::None);
+        site.inject(Fault::Crash(step));
+        if site.apply(0, comparison).is_ok() {
+            break;
+        }
+        site.inject(Fault::None);
+        site.toggle_volume(1);
+        if let Err(error) = site.recover(1) {
+            assert!(error.why.contains("is not mounted"), "{error}");
+        }
+        site.toggle_volume(1);
+        site.recover(1).unwrap();
+        assert_eq!(site.leftovers(1), Vec::<PathBuf>::new(), "step {step}");
+        let photo = PathBuf::from("v/photo");
+        let old = (photo.clone(), before[&photo].clone());
+        assert!(
+            site.tree(1) == before || site.saved(1).contains(&old),
+            "step {step}"
+        );
+    }
+}
+
+#[test]
+fn regression_a_local_file_in_the_way_is_named_before_any_data_is_sent() {
+    let site = agreed(Set::Content, "mkdir current; echo 1 >current/page");
+    site.sh(0, "mv current next; ln -s next current");
+    site.sh(1, "echo 1 >current/error.log");
+    let refusal = site.send(0, site.compare(0, &Choice::None)).err().unwrap();
+    assert!(refusal.why.contains("current/error.log"), "{refusal}");
+    site.sh(1, "rm current/error.log");
+    site.copy(0, &Choice::None);
+    assert_eq!(site.tree(0), site.tree(1));
+}
+
+#[test]
+fn regression_the_number_of_saved_sets_is_limited() {
+    let site = agreed(Set::Content, "echo 0 >page");
+    let root = site.enter(1).root().to_owned();
+    for _ in 0..1010 {
+        let set = saved::SavedSet::new(&site.backup(), "shop", true);
+        fs::create_dir_all(set.directory(&root)).unwrap();
+    }
+    site.sh(0, "echo 1 >page");
+    site.copy(0, &Choice::None);
+    assert_eq!(
+        tree::children(&root.join("var/lib/sidekick/replaced")).len(),
+        1000
+    );
+    assert_eq!(saved_sets(&site, 1).len(), 1);
+}
+
+#[test]
 fn regression_a_directory_that_has_moved_behind_a_link_is_not_removed() {
     let damage = |script| {
         let site = agreed(

@@ -6,7 +6,8 @@
 //!    +-----------+--> (steps reversed, stages removed)
 //! ```
 //!
-//! A journal holds the phase. Whoever locks the module's workspace next completes or reverses what a crash has interrupted.
+//! A journal holds the phase. Whoever locks the module's workspace next completes or reverses what a crash has interrupted. If a stage
+//! is on a volume that is not mounted then, the journal is parked until the volume returns, so that other copies can continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -30,6 +31,7 @@ use crate::tree;
 
 const WORKSPACES: &str = "var/lib/sidekick/copying";
 const JOURNAL: &str = "journal.json";
+const PARKED: &str = "parked-";
 /// A transaction that has received nothing for this long has lost its source.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 /// A smaller set may use the reserve of a disk, so that a revoked access still follows when the disk is nearly full.
@@ -49,6 +51,9 @@ struct Journal {
     transaction: u64,
     phase: Phase,
     stages: BTreeSet<PathBuf>,
+    /// The mount points of the stages.
+    #[serde(default)]
+    volumes: BTreeSet<PathBuf>,
     /// Replaced files that exceed the limit of the saved ones. The source has superseded them.
     unsaved: BTreeSet<PathBuf>,
     /// The rest is empty while staging.
@@ -95,7 +100,37 @@ impl<'a, H: Host> Workspace<'a, H> {
             Some(journal) if journal.phase == Phase::Applied => workspace.finish(&journal)?,
             Some(_) | None => {}
         }
+        workspace.finish_parked()?;
         Ok(workspace)
+    }
+
+    fn missing_volume<'j>(&self, journal: &'j Journal) -> Result<Option<&'j PathBuf>> {
+        let mounted = self.host.mount_points()?.all;
+        Ok(journal
+            .volumes
+            .iter()
+            .find(|point| !mounted.contains(*point)))
+    }
+
+    fn finish_parked(&self) -> Result<()> {
+        let mut paths = tree::children(&self.home);
+        paths.retain(|path| tree::name(path).starts_with(PARKED) && path.extension().is_none());
+        for file in paths.into_iter().map(StateFile::new) {
+            let Some(journal) = file.read_json::<Journal>().at("read", file.path())? else {
+                continue;
+            };
+            if self.missing_volume(&journal)?.is_none() {
+                if let Some(set) = journal
+                    .saved
+                    .as_ref()
+                    .filter(|_| journal.phase == Phase::Applied)
+                {
+                    self.save(&journal, set, Slot::Old)?;
+                }
+                self.remove(&journal, &file)?;
+            }
+        }
+        Ok(())
     }
 
     /// For readers, which must neither see half of a set nor create anything.
@@ -134,8 +169,13 @@ impl<'a, H: Host> Workspace<'a, H> {
         let (mut needed, mut unsaved) = (BTreeMap::<_, u64>::new(), BTreeSet::new());
         let mut savable_bytes = home.share_bytes().max(SMALL_SET_BYTES);
         for (path, entry) in step::ordered(update) {
-            let stage = places.of(path);
-            let replaced = step::present(path)?.filter(|found| !found.is_dir());
+            let (stage, found) = (places.of(path), step::present(path)?);
+            if found.as_ref().is_some_and(fs::Metadata::is_dir)
+                && entry.is_some_and(|new| !new.is_directory())
+            {
+                require_emptied(path, update)?;
+            }
+            let replaced = found.filter(|found| !found.is_dir());
             let replaced_bytes = replaced.as_ref().map_or(0, used_bytes);
             if update.is_routine && replaced_bytes > savable_bytes {
                 unsaved.insert(path.clone());
@@ -150,9 +190,12 @@ impl<'a, H: Host> Workspace<'a, H> {
         for (stage, bytes) in &needed {
             require_space(self.host, tree::parent(stage), *bytes)?;
         }
+        let mut volumes = self.host.mount_points()?.all;
+        volumes.retain(|point| needed.keys().any(|stage| tree::parent(stage) == point));
         let journal = Journal {
             transaction,
             phase: Phase::Staging,
+            volumes,
             stages: needed.into_keys().collect(),
             unsaved,
             steps: Vec::new(),
@@ -245,6 +288,17 @@ impl<'a, H: Host> Workspace<'a, H> {
 
     /// `saves` keeps what it displaces, because an operator may have edited those files since a crash.
     fn roll_back(&self, journal: &Journal, saves: bool) -> Result<()> {
+        if let Some(point) = self.missing_volume(journal)? {
+            let why = format!(
+                "an interrupted copy cannot be reversed, because {} is not mounted",
+                point.display()
+            );
+            let remove = module::shell_words(&["rm", &self.file().path().to_string_lossy()]);
+            return Err(Error::new(
+                why,
+                format!("{remove}    # only if that volume is lost; otherwise mount it"),
+            ));
+        }
         let mut places = self.places(journal.transaction)?;
         let former = journal.steps.iter().filter_map(|step| match &step.action {
             Action::Alter { old, .. } => Some(old.accounts().map(|(_, name)| name)),
@@ -260,10 +314,11 @@ impl<'a, H: Host> Workspace<'a, H> {
             self.save(journal, &set.as_own(1), Slot::Old)?;
             self.save(journal, &set.as_own(2), Slot::Undone)?;
         }
-        // Without its stages, a reversal would take the restored files for new ones.
+        // The reversal must not be repeated once the stages are gone, because it would then remove the files that it has restored.
         self.write(&Journal {
             phase: Phase::Staging,
             stages: journal.stages.clone(),
+            volumes: journal.volumes.clone(),
             unsaved: BTreeSet::new(),
             steps: Vec::new(),
             agreement: None,
@@ -304,12 +359,23 @@ impl<'a, H: Host> Workspace<'a, H> {
     }
 
     fn clean(&self, journal: &Journal) -> Result<()> {
+        if self.missing_volume(journal)?.is_some() {
+            let parked =
+                StateFile::new(self.home.join(format!("{PARKED}{:x}", journal.transaction)));
+            self.host
+                .change(|| parked.write_json(journal))
+                .at("write", parked.path())?;
+        }
+        self.remove(journal, &self.file())
+    }
+
+    /// Removes the stages of `journal`, and then its `file`.
+    fn remove(&self, journal: &Journal, file: &StateFile) -> Result<()> {
         for stage in &journal.stages {
             self.host
                 .change(|| Stage::remove(stage))
                 .at("remove", stage)?;
         }
-        let file = self.file();
         self.host.change(|| file.remove()).at("remove", file.path())
     }
 
@@ -326,6 +392,26 @@ fn add_aliases(agreement: &mut Agreement, update: &Update, accounts: &Index) {
             record.alias = version.filter(|_| version != record.version);
         }
     }
+}
+
+/// A file or link can replace `directory` only if `update` removes everything in it. Local files, such as logs, are never removed.
+fn require_emptied(directory: &Path, update: &Update) -> Result<()> {
+    let removed = BTreeSet::from_iter(update.paths().map(PathBuf::as_path));
+    tree::walk(
+        directory,
+        |_| false,
+        |path, _| match removed.contains(path) {
+            true => Ok(()),
+            false => Err(Error::new(
+                format!(
+                    "{} is no directory on the source, but has the local file {} on this server",
+                    directory.display(),
+                    path.display()
+                ),
+                module::shell_words(&["mv", &path.to_string_lossy(), "/var/tmp/"]),
+            )),
+        },
+    )
 }
 
 fn require_space(host: &impl Host, directory: &Path, bytes: u64) -> Result<()> {

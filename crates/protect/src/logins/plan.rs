@@ -6,11 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ChangeLogins, Login, Logins, Person};
+use crate::files::is_mass_removal;
 
 /// The entry of a person who belongs to one server.
 const OWN: &str = "own";
-/// With fewer users, an ordinary change may remove half of them.
-const VANISHED_MIN: usize = 10;
 
 /// Why logins are compared.
 #[derive(Clone, Copy, PartialEq)]
@@ -159,7 +158,7 @@ impl LoginPlan {
         }
         let removed = self.changes.names().1.len();
         let followed = target.ledger.values().filter(|entry| *entry != OWN).count();
-        (removed > 1 && removed == followed || removed >= VANISHED_MIN && removed * 2 > followed)
+        (removed > 1 && removed == followed || is_mass_removal(removed, followed))
             .then(|| format!("{removed} of {followed} users have vanished from the primary"))
     }
 }

@@ -137,7 +137,6 @@ fn errand(request: &ModuleRequest, verb: Verb) -> ControlRequest {
         wait_s: request.wait_s,
         dry_run: request.dry_run,
         errand: number,
-        saves_differences: request.saves_differences,
         from_script: request.from_script,
         expected_epoch: request.expected_epoch,
         records_errand: is_named,
@@ -181,7 +180,9 @@ async fn control_here(
         Verb::Swap => swap::here(daemon, request).await,
         Verb::Restart => restart::here(daemon, request).await,
         Verb::Drill => drill::here(daemon, request).await,
-        Verb::Resync => super::copies::verify::resync_here(daemon, request).await,
+        Verb::Resync | Verb::ResyncSaving => {
+            super::copies::verify::resync_here(daemon, request).await
+        }
         Verb::DisableUnits => super::setup::units::here(daemon, request).await,
         Verb::Place => super::setup::place::here(daemon, request).await,
         Verb::StopLast | Verb::StayStarted => stop::here(daemon, request).await,

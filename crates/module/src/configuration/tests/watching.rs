@@ -622,4 +622,11 @@ fn regression_a_checker_of_protect_follows_the_virtual_ip() {
         let found = target(comment, "10.0.0.8", ident, "10.0.0.9");
         assert_eq!(found, ("10.0.0.9".to_owned(), false), "{ident}");
     }
+    let remote = format!(
+        r#"{protect}<safe><service mode="mirror"><check><tcp ident="port_5432" when="pre"><to addr="10.0.0.50" port="5432"/></tcp></check></service></safe>"#
+    );
+    let checkers = Configuration::parse(&remote).unwrap().0.watching.checkers;
+    assert!(
+        matches!(&checkers[0].probe, Probe::Tcp { host, follows: false, .. } if host == "10.0.0.50")
+    );
 }

@@ -125,6 +125,67 @@ fn regression_a_file_that_is_edited_or_removed_after_a_start_is_not_proven() {
 }
 
 #[test]
+fn regression_a_slow_start_is_not_as_old_as_the_previous_one() {
+    let unit = Unit::parse(
+        "ActiveEnterTimestampMonotonic=1000000\nInactiveExitTimestampMonotonic=90000000\nExecMainStartTimestampMonotonic=95000000",
+    );
+    assert_eq!(
+        ages(&unit, Duration::from_secs(100))[0],
+        Duration::from_secs(5)
+    );
+}
+
+#[test]
+fn regression_a_full_list_keeps_the_newest_start() {
+    let (server, sets) = (
+        Server::new(),
+        Vec::from_iter(
+            (0..=STARTED_MAX).map(|number| *blake3::hash(&number.to_le_bytes()).as_bytes()),
+        ),
+    );
+    let root = server.root.path();
+    for list in [&sets[..STARTED_MAX], &sets[1..], &sets[..STARTED_MAX]] {
+        learn(root, "shop", list, None).unwrap();
+    }
+    assert_eq!(
+        Starts::edit(root, "shop", |_| Ok(false)).unwrap().started,
+        sets[1..]
+    );
+}
+
+#[test]
+fn regression_only_a_write_ends_a_revert() {
+    let server = Server::new();
+    let (root, path) = (server.root.path(), server.root.path().join("etc/main"));
+    server.write("good");
+    let file = File::options().write(true).open(&path).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    server.see("1", State::Started, Duration::ZERO);
+    server.see("1", State::Started, SETTLED_AFTER);
+    let revert = crate::fallback::Revert {
+        module: "shop".to_owned(),
+        matching: server.matching.clone(),
+        failed: server.write("typo"),
+        backup: "var/lib/sidekick/replaced/20270101T000000.000Z".into(),
+    };
+    assert_eq!(revert.run(root), Ok(true));
+    let is_reverted = || {
+        crate::fallback::reverted(root, "shop", &server.settings())
+            .unwrap()
+            .is_some()
+    };
+    // A change time counts in ticks of the kernel.
+    let changed = || changed_unix_ms(&path);
+    let before = changed();
+    while changed() == before {
+        fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o640)).unwrap();
+    }
+    assert!(is_reverted());
+    server.write("good");
+    assert!(!is_reverted());
+}
+
+#[test]
 fn the_starts_of_0_5_are_read() {
     let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/0.5"));
     let starts = Starts::edit(root, "shop", |_| Ok(false)).unwrap();

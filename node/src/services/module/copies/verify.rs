@@ -84,7 +84,11 @@ pub(crate) async fn resync(
     daemon: &Arc<Daemon>,
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {
-    at_primary(daemon, request, Verb::Resync, NOT_RESYNCED).await
+    let verb = match request.saves_differences {
+        true => Verb::ResyncSaving,
+        false => Verb::Resync,
+    };
+    at_primary(daemon, request, verb, NOT_RESYNCED).await
 }
 
 pub(crate) async fn resync_here(
@@ -93,14 +97,11 @@ pub(crate) async fn resync_here(
 ) -> Result<ChangeReply, Refusal> {
     let pair = LedPair::find(daemon, NOT_RESYNCED, &request.module).await?;
     let (module, peer) = (&pair.record.name, &pair.peer_name);
+    let saves = request.verb() == Verb::ResyncSaving;
     if request.dry_run {
-        return Ok(ChangeReply::new(
-            pair.plan(request.saves_differences),
-            pair.record.epoch.0,
-        ));
+        return Ok(ChangeReply::new(pair.plan(saves), pair.record.epoch.0));
     }
-    pair.resync(NOT_RESYNCED, &request.author, request.saves_differences)
-        .await?;
+    pair.resync(NOT_RESYNCED, &request.author, saves).await?;
     let watch = format!("skcli module status {module} --watch");
     let lines = if request.wait_s == 0 {
         vec![

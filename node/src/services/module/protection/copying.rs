@@ -15,7 +15,7 @@ use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 use crate::shell::task::backup_directory;
 
-const PATHS_SHOWN_MAX: usize = 3;
+pub(super) const PATHS_SHOWN_MAX: usize = 3;
 
 /// The source and the target of a copy of one module's files.
 #[derive(Clone, Copy)]
@@ -109,12 +109,14 @@ impl Route<'_> {
                 "put the files back",
             ),
         };
-        Err(
-            Refusal::not_now(self.what, format!("{why}, so {target} keeps its files")).next(format!(
-                "skcli module match {} --from {source}    # if that is intended; otherwise {otherwise}",
-                self.module
-            )),
+        Err(Refusal::not_now(
+            self.what,
+            format!("{why}, so nothing is copied to {target}"),
         )
+        .next(format!(
+            "skcli module match {} --from {source}    # if that is intended; otherwise {otherwise}",
+            self.module
+        )))
     }
 
     /// Names the files that stay different until an operator chooses.

@@ -101,7 +101,7 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
             )]),
             risks: layout.risks.iter().map(Line::risk).collect(),
             undone: "the guest was not protected, and continues without Sidekick",
-            remains: format!("nothing has changed on {there}"),
+            remains: format!("{there} keeps the directories that were created for its files"),
             diagnosis: Some(module::shell_words(&["virsh", "domblklist", &request.vm])),
         },
     })
@@ -123,7 +123,7 @@ pub(super) async fn convert(order: &Order, old: &Package) -> Result<Option<Plan>
             .next(format!("skcli module start {module} --all"))
     })?;
     let kept = old.files().filter(|(name, _)| !vm::SCRIPTS.contains(name));
-    let (package, _) =
+    let (package, new) =
         proposal::pack_files(kept.chain([(CONFIGURATION, text.as_bytes())]).collect())?;
     let configure = |dry_run| {
         let change = ConfigureRequest {
@@ -165,7 +165,15 @@ pub(super) async fn convert(order: &Order, old: &Package) -> Result<Option<Plan>
     };
     task::run(&cluster.member, primary, WHAT, ConvertGuest(guest)).await?;
     configure(false).await?;
-    Ok(Some(Plan::from_iter(steps)))
+    let mut lines = Plan::from_iter(steps);
+    lines.extend(
+        config::pending_cache(&record.name, old, &new).map(|advice| {
+            Line::risk(format!(
+                "a failover may lose the last changes of its NVRAM and TPM, because {advice}"
+            ))
+        }),
+    );
+    Ok(Some(lines))
 }
 
 fn configuration(layout: &Layout) -> String {

@@ -85,5 +85,10 @@ fn conflicts(plan: &LoginPlan) -> Vec<String> {
 }
 
 pub(super) fn risk(plan: &LoginPlan, target: &str) -> Option<String> {
-    (!plan.conflicts.is_empty()).then(|| format!("these logins stay different on {target}: {}; for a changed one, choose a side with `skcli module match MODULE --from SERVER`; an own account follows after userdel there", joined(conflicts(plan))))
+    risk_of(&conflicts(plan), target)
+}
+
+/// `conflicts` are in the form that [`copy`] returns.
+pub(super) fn risk_of(conflicts: &[String], target: &str) -> Option<String> {
+    (!conflicts.is_empty()).then(|| format!("these logins stay different on {target}: {}; for a changed one, choose a side with `skcli module match MODULE --from SERVER`; an own account follows after userdel there", joined(conflicts)))
 }

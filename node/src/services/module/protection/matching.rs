@@ -175,7 +175,7 @@ pub(super) async fn run(
             .iter()
             .map(|it| format!("{} may run {module} from now on", state.name_of(*it))),
     );
-    let risk_of_logins = logins::risk(&people, &adjustment.target.name).map(Line::risk);
+    let mut risk_of_logins = logins::risk(&people, &adjustment.target.name).map(Line::risk);
     if steps.is_empty() {
         if !request.dry_run && !adjustment.has_files() {
             // Equal files become the state on which the servers have agreed.
@@ -210,7 +210,8 @@ pub(super) async fn run(
         }
         adjustment.apply(&member, WHAT, module, Vec::new()).await?;
         if !people.changes.is_empty() {
-            logins::copy(&member, servers, occasion).await?;
+            let remaining = logins::copy(&member, servers, occasion).await?;
+            risk_of_logins = logins::risk_of(&remaining, &state.name_of(target)).map(Line::risk);
         }
         if is_chosen && wanted.matching.follows {
             for server in servers {

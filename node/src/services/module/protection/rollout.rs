@@ -18,7 +18,7 @@ use protect::task::Task;
 
 use super::abridged;
 use super::adjustment::{Adjustment, Numbers};
-use super::copying::{Route, paths};
+use super::copying::{PATHS_SHOWN_MAX, Route, paths};
 use crate::core::cluster::farm_source::{FarmSource, Rejected, is_held};
 use crate::core::cluster::maintenance::Maintenance;
 use crate::daemon::Daemon;
@@ -35,7 +35,6 @@ use crate::shell::task::backup_directory;
 pub(super) const WHAT: &str = "the files did not reach all servers";
 /// The kind of a refusal after the application has rejected the settings. Trying them again would only harm a further server.
 const REJECTED: &str = "settings_rejected";
-const PATHS_SHOWN_MAX: usize = 3;
 
 pub(in crate::services) struct Rollout {
     daemon: Arc<Daemon>,
@@ -457,14 +456,15 @@ impl Rollout {
             .apply(&self.member, WHAT, module, Vec::new())
             .await?;
         if let Err(refusal) = self.load(target, ours, theirs, expected).await {
+            if !refusal.has_kind(REJECTED) {
+                return Err(refusal);
+            }
             if self.on(target, undo).await.is_err() {
-                return Err(refusal.kind(REJECTED));
+                return Err(refusal);
             }
             // If the application has exited, its module starts it again.
             let _ = self.on(target, Reload(module.to_owned())).await;
-            return Err(refusal
-                .kind(REJECTED)
-                .also("its former settings are restored"));
+            return Err(refusal.also("its former settings are restored"));
         }
         steps.extend(
             (!theirs.running.units.is_empty()).then(|| format!("{name} has loaded the settings")),
@@ -510,6 +510,10 @@ impl Rollout {
             Box::pin(loaded)
                 .await
                 .map_err(|refusal: Refusal| {
+                    // A server that does not respond says nothing about the settings.
+                    if refusal.is_unavailable() {
+                        return refusal;
+                    }
                     let why = format!("the settings have failed on {name} ({})", refusal.why());
                     let (next, source) = (refusal.next_command(), self.member.name_of(self.source));
                     Refusal::not_now(WHAT, why).kind(REJECTED).next(format!(

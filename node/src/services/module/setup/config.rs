@@ -108,7 +108,7 @@ pub(crate) async fn change(
         directories = DirectoryChange::of(&state, mirror, new.configuration())?;
     }
     refuse_other_local_files(WHAT, &record.name, &old, &new)?;
-    refuse_checker_of_removed_address(WHAT, &record.name, &old, &new)?;
+    refuse_checker_of_removed_address(&member, WHAT, &record.name, &old, &new).await?;
     super::existing::refuse_shared_units(
         &member,
         WHAT,
@@ -320,24 +320,44 @@ fn refuse_other_local_files(
 }
 
 /// Refuses to remove a virtual IP that a checker still tests, because its rule would restart or stop a healthy application.
-fn refuse_checker_of_removed_address(
+async fn refuse_checker_of_removed_address(
+    member: &Arc<Member>,
     what: &str,
     name: &ModuleName,
     old: &Package,
     new: &Package,
 ) -> Result<(), Refusal> {
-    let Some((checker, address)) =
-        checker_change::of_removed_address(old.configuration(), new.configuration())
-    else {
-        return Ok(());
+    let removed = checker_change::removed_addresses(old.configuration(), new.configuration());
+    let refuse = |owner: &ModuleName, package: &Package, remedy: &str| {
+        let Some((checker, address)) =
+            checker_change::of_address(package.configuration(), &removed)
+        else {
+            return Ok(());
+        };
+        let why = format!(
+            "the checker {} of {owner} tests {address}, which {name} would no longer have; {remedy}",
+            checker.resource
+        );
+        Err(Refusal::not_now(what, why).next(format!(
+            "skcli module config {owner} --export DIRECTORY    # edit conf/userconfig.xml, then: skcli module config {owner} DIRECTORY"
+        )))
     };
-    let why = format!(
-        "the checker {} tests {address}, which {name} would no longer have; in the same change, give it the new address or remove it",
-        checker.resource
-    );
-    Err(Refusal::not_now(what, why).next(format!(
-        "skcli module config {name} --export DIRECTORY    # edit <vip> and <check> in conf/userconfig.xml, then: skcli module config {name} DIRECTORY"
-    )))
+    refuse(
+        name,
+        new,
+        "in the same change, give it the new address or remove it",
+    )?;
+    let mut others = Vec::from_iter(member.state().outlines());
+    others.retain(|other| other.name != *name && !removed.is_empty());
+    for other in others {
+        let package = read_package(member, what, &other.package).await?;
+        refuse(
+            &other.name,
+            &package,
+            "first remove that checker, or add the new address beside the old one and let it test that",
+        )?;
+    }
+    Ok(())
 }
 
 fn installing_anew(name: &ModuleName) -> String {
@@ -484,10 +504,20 @@ fn left_to_do(module: &ModuleName, old: &Package, new: &Package) -> Option<Strin
 }
 
 /// Says that a primary that runs keeps its `cache`.
-fn pending_cache(module: &ModuleName, old: &Package, new: &Package) -> Option<String> {
+pub(in crate::services::module) fn pending_cache(
+    module: &ModuleName,
+    old: &Package,
+    new: &Package,
+) -> Option<String> {
     let [old, new] = [old, new].map(|each| {
         let tuning = &each.configuration().rfs.tuning;
-        (tuning.gathers_writes, tuning.queues_changes)
+        let spares_machine_state =
+            tuning.queues_changes && each.configuration().has_machine_state();
+        (
+            tuning.gathers_writes,
+            tuning.queues_changes,
+            spares_machine_state,
+        )
     });
     (old != new).then(|| {
         format!("the primary keeps its former cache mode until the next promotion; to change it now: skcli module switchover {module}")

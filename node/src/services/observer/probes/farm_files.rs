@@ -30,6 +30,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const PAUSE_FACTOR: u32 = 30;
 /// How often the other servers are compared while nothing changes here.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
+/// A rollout that keeps failing takes at most this part of the time, because other changes wait for it.
+const RETRY_FACTOR: u32 = 4;
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(1800);
 
 pub(super) async fn keep_following(mut subject: Subject) {
     let (mut written, mut source) = (BTreeSet::new(), Source::default());
@@ -170,6 +173,7 @@ struct Causes {
 struct Source {
     /// The settings, and when they were first seen.
     settings: Option<(Digests, Instant)>,
+    /// Those of the last rollout, and when it is repeated unless they change.
     last: Option<(Causes, Instant)>,
     result: Option<Result<ProbeResult, Refusal>>,
     renewed_over_http: Vec<String>,
@@ -261,11 +265,10 @@ impl Source {
             servers: servers_of(&state, subject),
         };
         let is_well = matches!(&self.result, Some(Ok(_)));
-        if is_well
-            && self
-                .last
-                .as_ref()
-                .is_some_and(|it| it.0 == causes && began - it.1 < COMPARISON_INTERVAL)
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|(former, due_at)| *former == causes && began < *due_at)
         {
             return pause;
         }
@@ -277,7 +280,11 @@ impl Source {
             probes.rollout = Some(Pending.with("its content has changed, and is being copied"));
         }
         let progress = Box::pin(rollout.run(&ours, causes.copies_settings)).await;
-        self.last = Some((causes, began));
+        let due_at = match progress.obstacle {
+            None => began + COMPARISON_INTERVAL,
+            Some(_) => began + (began.elapsed() * RETRY_FACTOR).min(RETRY_AFTER_MAX),
+        };
+        self.last = Some((causes, due_at));
         self.result = Some(match progress.obstacle {
             Some(refusal) => Err(refusal),
             None if progress.is_behind => Ok(Pending.with(

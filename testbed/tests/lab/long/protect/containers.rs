@@ -399,10 +399,11 @@ fn a_missing_directory_and_an_old_volume_on_the_standby_are_replaced() {
     pair.wait_healthy();
 
     add(&["before", "after"]);
-    pair.wait_reported("s1", "skcli module add shop");
+    // The watcher may report the directory before the containers are read again.
+    pair.wait_reported("s1", "shop_after/_data is only on this server");
     pair.run(
         "s1",
-        "$(grep -om 1 'skcli module add [^#]*' /tmp/status) --yes; skcli module match shop --yes",
+        "$(grep -om 1 'skcli module add [^#]*shop_after[^#]*' /tmp/status) --yes; skcli module match shop --yes",
     );
     pair.wait_healthy();
     pair.cut("s1");
