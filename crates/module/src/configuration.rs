@@ -28,6 +28,7 @@ mod value;
 mod vhost;
 mod vip;
 mod watching;
+mod workload;
 
 pub use balancing::{Balancing, BalancingRule, Delivery, Group, Protocol, Spread};
 pub use built_in::{BuiltIn, MirrorFact, OwnFact};
@@ -51,6 +52,7 @@ pub use watching::{
     Action, Checker, Condition, Operand, Origin, Probe, ProcessProbe, ResourceName, ResourceState,
     Rule, Watching, When, Which,
 };
+pub use workload::Parts;
 
 use crate::error::{ConfigError, ConfigErrors, Problem};
 use crate::hosts::Hosts;
@@ -150,16 +152,6 @@ impl Configuration {
             .clone()
             .filter(|it| it.has_units)
             .map(|it| it.name)
-    }
-
-    /// Whether its directories may hold NVRAM or TPM state that nothing syncs. The template `vm` syncs its NVRAM.
-    #[must_use]
-    pub fn has_machine_state(&self) -> bool {
-        let tpm = self
-            .user
-            .as_ref()
-            .and_then(|user| user.variables.get("TPM"));
-        self.guest.is_some() || tpm.is_some_and(|value| value == "yes")
     }
 
     /// The virtual addresses alone.

@@ -56,10 +56,7 @@ impl Package {
         let text = file(CONFIGURATION).ok_or(PackageError::NoConfiguration)?;
         let kept = hosts::read(file(hosts::FILE).unwrap_or_default());
         let (configuration, mut notices) = Configuration::read_with(text, &kept)?;
-        if configuration.user.is_some()
-            && configuration.guest.is_none()
-            && configuration.compose.is_none()
-        {
+        if configuration.user.is_some() && configuration.needs_start_script() {
             let needed = match configuration.mode {
                 Mode::Mirror => ["bin/start_prim", "bin/stop_prim"],
                 Mode::Farm | Mode::Light => ["bin/start_both", "bin/stop_both"],

@@ -124,20 +124,9 @@ impl Protect {
     }
 
     fn is_application_of(&self, known: &Configuration) -> bool {
-        if let Some(guest) = &known.guest {
-            return guest.name == self.vm;
-        }
         let address = Vec::from_iter(self.address.parse::<std::net::IpAddr>().ok());
-        self.vm.is_empty()
-            && self.farm == (known.mode == Mode::Farm)
-            && self.units.iter().all(|it| known.units.has(it))
-            && self.compose.iter().all(|name| {
-                known
-                    .compose
-                    .as_ref()
-                    .is_some_and(|it| it.projects.contains(name))
-            })
-            && known.addresses() == address
+        known.runs(&self.units, &self.compose, &self.vm, self.farm)
+            && (known.has_own_address() || known.addresses() == address)
     }
 
     /// The paths that `known` lacks.

@@ -13,9 +13,7 @@ use module::{Checker, Configuration, Package, Probe, When};
 pub struct Launch {
     variables: BTreeMap<String, String>,
     files: blake3::Hash,
-    units: Vec<String>,
-    guest: Option<String>,
-    has_containers: bool,
+    parts: module::Parts,
     /// The package has the script `update`, which brings a change to the application that runs.
     pub is_updated: bool,
 }
@@ -42,28 +40,19 @@ impl Launch {
                 .flat_map(|user| user.variables.clone())
                 .collect(),
             files: files.finalize(),
-            units: package.configuration().units.names.clone(),
-            guest: package
-                .configuration()
-                .guest
-                .as_ref()
-                .map(|it| it.name.clone()),
-            has_containers: package.configuration().compose.is_some(),
+            parts: package.configuration().parts(),
             is_updated: package.files().any(|(name, _)| name == "bin/update"),
         }
     }
 
     /// In words, what an application that was started with this lacks of `next`.
     pub fn lacks(&self, next: &Launch) -> Option<&'static str> {
-        if self.guest != next.guest {
-            // A guest that the scripts have started is adopted while it runs.
-            self.guest.as_ref().map(|_| "another guest")
-        } else if next.has_containers && !self.has_containers {
-            Some("no containers")
+        if self.parts.is_adopted_by(&next.parts) {
+            None
+        } else if let Some(words) = self.parts.lacks(&next.parts) {
+            Some(words)
         } else if self.variables != next.variables {
             Some("other variables")
-        } else if self.units != next.units {
-            Some("other units")
         } else {
             (self.files != next.files).then_some("other scripts or files")
         }

@@ -35,7 +35,7 @@ pub struct Scope {
     pub root: PathBuf,
     pub units: Vec<String>,
     /// The files of its containers are checked through their engine.
-    pub has_compose: bool,
+    pub has_own_mounts: bool,
     pub mirrored: Vec<PathBuf>,
     pub coverage: Coverage,
     /// Files below these paths are local by design.
@@ -160,7 +160,7 @@ impl Scope {
             .filter(|(mounts, _)| self.owns(&machine, mounts))
         {
             processes.extend(members);
-            if self.has_compose {
+            if self.has_own_mounts {
                 continue;
             }
             footprint.has_containers = true;
@@ -181,7 +181,7 @@ impl Scope {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             let mut unused = BTreeSet::new();
-            let outside = if self.has_compose && is_contained(process) {
+            let outside = if self.has_own_mounts && is_contained(process) {
                 &mut unused
             } else {
                 &mut footprint.outside

@@ -239,10 +239,8 @@ fn application_result(report: &Report) -> Option<ProbeResult> {
     let resources = report.resources.as_ref()?;
     let result =
         resources.inspect(|all| application::evaluate(configuration, &report.checkers, all));
-    // The probes of the containers say how much is known about them.
-    let has_only_containers = configuration.compose.is_some() && configuration.units.is_empty();
     Some(match result.outcome() {
-        NotChecked if has_only_containers => {
+        NotChecked if configuration.has_managed_health() => {
             Confirmed.with("the containers run, and pass the health checks that they have")
         }
         _ => result,
@@ -288,10 +286,10 @@ fn scope_of(member: &Member, module: &ModuleName, report: &Report) -> Scope {
         module: module.to_string(),
         root: member.paths.root().to_owned(),
         units: units.collect(),
-        has_compose: report
+        has_own_mounts: report
             .configuration
             .as_ref()
-            .is_some_and(|it| it.compose.is_some()),
+            .is_some_and(|known| known.has_own_mounts()),
         coverage: report
             .configuration
             .as_deref()

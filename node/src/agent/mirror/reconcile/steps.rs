@@ -39,7 +39,7 @@ impl MirrorAgent {
             Next::Wait => self.tend_helpers(goal).await,
             // The start of a guest ends by itself, and its memory is then kept.
             Next::EndStart
-                if self.installed.configuration.guest.is_some() && self.role.is_primary() =>
+                if self.installed.configuration.has_memory() && self.role.is_primary() =>
             {
                 false
             }

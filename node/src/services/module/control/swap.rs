@@ -10,7 +10,6 @@ use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::Switchover;
 use consensus::state::{ClusterState, Command, Epoch, MirrorRecord, ModuleName, ServerId, VACANT};
 use evidence::Evidence;
-use protect::compose::Stack;
 use tokio::sync::oneshot;
 
 use super::{CONTROL_DEADLINE, asker, at_primary, copy_check, recorded_errand};
@@ -54,7 +53,15 @@ pub(super) async fn here(
     let mut risks = Vec::new();
     if !request.dry_run && !request.from_script {
         await_package_managers(&member, request).await?;
-        await_images(daemon, &member, request).await?;
+        let wait = Duration::from_secs(request.wait_s).clamp(UPDATE_WAIT, CONTROL_DEADLINE);
+        Box::pin(before_switchover(
+            daemon,
+            &member,
+            NOT_SWAPPED,
+            &request.module,
+            wait,
+        ))
+        .await?;
         // The findings of this primary end with the handover. This may wait, so it precedes the checks.
         let (_, record) = newest_mirror_heard_of(&member, WHAT, &request.module).await?;
         risks = switchover_risks(daemon, &member, &record).await;
@@ -134,18 +141,10 @@ pub(super) async fn here(
 
 /// Whether a switchover moves a guest without a reboot.
 pub(super) fn keeps_guest(daemon: &Daemon, module: &ModuleName) -> bool {
-    let method = daemon.agent(module).and_then(|it| {
-        Some(
-            it.report()
-                .borrow()
-                .configuration
-                .as_ref()?
-                .guest
-                .as_ref()?
-                .method,
-        )
-    });
-    method.is_some_and(|it| it != module::MoveMethod::Restart)
+    let configuration = daemon
+        .agent(module)
+        .and_then(|agent| agent.report().borrow().configuration.clone());
+    configuration.is_some_and(|known| known.keeps_memory())
 }
 
 async fn updating_server(member: &Arc<Member>, record: &MirrorRecord) -> Option<ServerId> {
@@ -185,32 +184,6 @@ async fn await_package_managers(
         tokio::time::sleep(UPDATE_POLL).await;
     }
     Ok(())
-}
-
-async fn await_images(
-    daemon: &Daemon,
-    member: &Arc<Member>,
-    request: &ControlRequest,
-) -> Result<(), Refusal> {
-    let containers = || {
-        let (state, module) = (member.state(), request.module.parse().ok()?);
-        let configuration = daemon
-            .agent(&module)?
-            .report()
-            .borrow()
-            .configuration
-            .clone()?;
-        let record = state
-            .modules
-            .get(&module)
-            .filter(|it| it.in_sync.len() == 2)?;
-        Stack::of(&request.module, &configuration).zip(record.peer_of(member.id()))
-    };
-    let Some((stack, standby)) = containers() else {
-        return Ok(());
-    };
-    let wait = Duration::from_secs(request.wait_s).clamp(UPDATE_WAIT, CONTROL_DEADLINE);
-    Box::pin(before_switchover(member, standby, NOT_SWAPPED, stack, wait)).await
 }
 
 /// Asks the agent, which takes one switchover for each epoch. Returns the new epoch.

@@ -95,12 +95,29 @@ pub(in crate::services) async fn supply(
 
 /// A planned switchover waits for the images, which a failover cannot do. The copy continues after `wait`.
 pub(in crate::services) async fn before_switchover(
+    daemon: &crate::daemon::Daemon,
     member: &Arc<Member>,
-    standby: ServerId,
     what: &'static str,
-    stack: Stack,
+    module: &str,
     wait: Duration,
 ) -> Result<(), Refusal> {
+    let containers = || {
+        let (state, name) = (member.state(), module.parse().ok()?);
+        let configuration = daemon
+            .agent(&name)?
+            .report()
+            .borrow()
+            .configuration
+            .clone()?;
+        let record = state
+            .modules
+            .get(&name)
+            .filter(|record| record.in_sync.len() == 2)?;
+        Stack::of(module, &configuration).zip(record.peer_of(member.id()))
+    };
+    let Some((stack, standby)) = containers() else {
+        return Ok(());
+    };
     let needs = async {
         // After a failure, the standby starts what was recorded before.
         let _ = task::run(member, member.id(), what, ObserveStack(stack.clone())).await;

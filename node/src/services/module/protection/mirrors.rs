@@ -243,11 +243,11 @@ fn risks(application: &Application, adjustment: &Adjustment, address: Option<IpA
     lines
 }
 
-/// The directory that the standby creates, with its owner's account, for a `replicated` one. Those of containers have no such account.
+/// The directory that the standby creates, with its owner's account, for a `replicated` one. An application with accounts of its own has no such owner.
 pub(super) fn to_create(replicated: &Path, configuration: &Configuration) -> PathBuf {
     replicated
         .parent()
-        .filter(|_| configuration.compose.is_some())
+        .filter(|_| configuration.has_own_accounts())
         .unwrap_or(replicated)
         .to_owned()
 }

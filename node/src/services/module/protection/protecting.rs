@@ -166,14 +166,7 @@ impl Order {
     /// A module that has never run is replaced, so only its workload must be the same.
     fn require_same(&self, known: &Configuration, has_run: bool) -> Result<(), Refusal> {
         let (request, module) = (&self.request, &self.cluster.module);
-        let projects = known.compose.iter().flat_map(|compose| &compose.projects);
-        let has_workload = request.farm == (known.mode == Mode::Farm)
-            && request.vm == known.guest.as_ref().map_or("", |guest| &guest.name)
-            && request.units.iter().all(|unit| known.units.has(unit))
-            && request
-                .compose
-                .iter()
-                .all(|name| projects.clone().any(|project| project == name));
+        let has_workload = known.runs(&request.units, &request.compose, &request.vm, request.farm);
         let directories =
             Vec::from_iter(known.rfs.directories.iter().chain(&known.matching.content));
         let files = Vec::from_iter(&known.matching.files);
@@ -195,7 +188,7 @@ impl Order {
                 .without
                 .iter()
                 .any(|unit| known.units.names.contains(unit))
-            && (known.guest.is_some() || known.addresses() == Vec::from_iter(self.address));
+            && (known.has_own_address() || known.addresses() == Vec::from_iter(self.address));
         if has_workload && (has_options || !has_run) {
             return Ok(());
         }

@@ -52,36 +52,16 @@ pub(super) async fn refuse_shared_units(
     package: &Package,
     servers: &[ServerId],
 ) -> Result<(), Refusal> {
-    let (state, units) = (member.state(), &package.configuration().units.names);
-    let guest = package.configuration().guest.as_ref().map(|it| &it.name);
-    let compose = package.configuration().compose.as_ref();
+    let (state, parts) = (member.state(), package.configuration().parts());
     for other in Vec::from_iter(state.outlines()) {
-        if units.is_empty() && guest.is_none() && compose.is_none()
+        if parts.is_empty()
             || other.name.as_str() == module
             || !other.hosts().any(|it| servers.contains(&it))
         {
             continue;
         }
         let theirs = config::read_package(member, what, &other.package).await?;
-        let is_theirs = |unit: &&String| {
-            let watches = |it: &module::Checker| {
-                it.when == module::When::Prim
-                    && matches!(&it.probe, module::Probe::Unit { name } if module::unit_name(name).as_ref() == Some(unit))
-            };
-            theirs.configuration().units.names.contains(unit)
-                || theirs.configuration().watching.checkers.iter().any(watches)
-        };
-        let guest = guest.filter(|name| {
-            theirs
-                .configuration()
-                .guest
-                .as_ref()
-                .is_some_and(|it| it.name == **name)
-        });
-        let project = compose
-            .zip(theirs.configuration().compose.as_ref())
-            .and_then(|it| it.0.projects.intersection(&it.1.projects).next());
-        if let Some(unit) = units.iter().find(is_theirs).or(guest).or(project) {
+        if let Some(unit) = parts.shared_with(theirs.configuration()) {
             return Err(Refusal::not_now(
                 what,
                 format!("{unit} already belongs to module {}", other.name),

@@ -182,10 +182,11 @@ impl HostCheck {
     pub(super) async fn renew(
         &mut self,
         subject: &Subject,
-        settings: &module::Guest,
-        standby: ServerId,
+        configuration: &module::Configuration,
+        standby: Option<ServerId>,
         is_urgent: bool,
-    ) -> ProbeResult {
+    ) -> Option<ProbeResult> {
+        let (settings, standby) = configuration.guest.as_ref().zip(standby)?;
         let (member, module) = (&subject.member, &subject.module);
         let Some(mut needs) =
             member
@@ -194,7 +195,7 @@ impl HostCheck {
                     it.requirements.clone()
                 })
         else {
-            return Pending.with("the guest has not been checked yet");
+            return Some(Pending.with("the guest has not been checked yet"));
         };
         // All guests of this server fail over together.
         let state = member.state();
@@ -218,7 +219,7 @@ impl HostCheck {
             && *checked == needs
             && result.outcome() == Confirmed
         {
-            return result.clone();
+            return Some(result.clone());
         }
         let result = match check_host(member, standby, module, settings, needs.clone()).await {
             Ok(lacks) if lacks.is_empty() => Confirmed.with("it has what the guest needs"),
@@ -226,6 +227,6 @@ impl HostCheck {
             Err(why) => Unknown.with(why),
         };
         self.0 = Some((Instant::now(), needs, result.clone()));
-        result
+        Some(result)
     }
 }

@@ -32,7 +32,7 @@ impl Sample<'_> {
             && report
                 .configuration
                 .as_ref()
-                .is_some_and(|it| it.compose.is_none())
+                .is_some_and(|known| !known.has_managed_ports())
             && service.is_some_and(|it| it.retries);
         let ports = if is_enabled {
             self.ports(subject)

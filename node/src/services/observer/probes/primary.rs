@@ -11,7 +11,6 @@ use api::peer::v1::{
 };
 use fs_mirror::tick::until_tick;
 use module::Configuration;
-use protect::compose::Stack;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::audit::{self, Auditor};
@@ -259,16 +258,10 @@ impl Prober {
                 pause
             };
         self.probed = found.clone();
-        if let Some(stack) = report
-            .configuration
-            .as_ref()
-            .and_then(|it| Stack::of(subject.module.as_str(), it))
-        {
-            found.containers =
-                Some(Box::pin(self.containers.renew(subject, stack, self.run, is_urgent)).await);
-            if self.containers.is_running() {
-                self.probe_at = self.probe_at.min(Instant::now() + TICK);
-            }
+        found.containers =
+            Box::pin(self.containers.renew(subject, report, self.run, is_urgent)).await;
+        if self.containers.is_running() {
+            self.probe_at = self.probe_at.min(Instant::now() + TICK);
         }
         if has_served(report, &found) {
             let ports = if report.needs_restart {
@@ -295,13 +288,10 @@ impl Prober {
             .await;
         if let Some(configuration) = &report.configuration {
             found.is_guest_transient = guest::is_transient(subject, configuration).await;
-            if let Some((settings, standby)) = configuration.guest.as_ref().zip(self.run.standby) {
-                found.guest_host = Some(
-                    self.host_check
-                        .renew(subject, settings, standby, is_urgent)
-                        .await,
-                );
-            }
+            let host = self
+                .host_check
+                .renew(subject, configuration, self.run.standby, is_urgent);
+            found.guest_host = host.await;
         }
         self.last = found;
     }
@@ -392,7 +382,7 @@ impl Prober {
         let listening = match (named.is_empty() || has_units) && self.footprint.listeners.is_some()
         {
             // The ports of containers come and go with them, and the state of each container is known.
-            _ if configuration.compose.is_some() && !has_units => {
+            _ if configuration.has_managed_ports() && !has_units => {
                 network::listening(&own, &addresses, &[], &[])
             }
             true => network::listening(&own, &addresses, &known, &reply.served_ports),
@@ -516,7 +506,9 @@ impl Prober {
         let direct_ports = match addresses.is_empty() {
             true => balancer::ports(subject, configuration, &self.ports),
             // An engine opens the firewall for a container when it starts it.
-            false if configuration.compose.is_some() || self.footprint.has_containers => Vec::new(),
+            false if configuration.has_managed_ports() || self.footprint.has_containers => {
+                Vec::new()
+            }
             false => self.ports.clone(),
         };
         let is_named = |it: &&SocketAddr| named.iter().any(|named| named.port() == it.port());

@@ -43,7 +43,7 @@ pub(super) fn of(package: &Package) -> Needs {
     Needs {
         directories: Vec::from_iter(directories.iter().map(|each| each.display().to_string())),
         programs: named.programs.into_iter().collect(),
-        ignores_owners: configuration.guest.is_some() || configuration.compose.is_some(),
+        ignores_owners: configuration.has_own_accounts(),
         units: named.units.into_iter().collect(),
         conflicts: named.conflicts.into_iter().take(NAMES_MAX).collect(),
     }

@@ -120,7 +120,19 @@ impl ContainerCheck {
         !self.storage.running.is_empty() || !self.standby.running.is_empty()
     }
 
+    /// `None` for a module without containers.
     pub(in super::super) async fn renew(
+        &mut self,
+        subject: &Subject,
+        report: &crate::agent::Report,
+        run: Run,
+        is_urgent: bool,
+    ) -> Option<ContainerProbes> {
+        let stack = Stack::of(subject.module.as_str(), report.configuration.as_ref()?)?;
+        Some(self.check(subject, stack, run, is_urgent).await)
+    }
+
+    async fn check(
         &mut self,
         subject: &Subject,
         stack: Stack,
