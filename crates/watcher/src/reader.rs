@@ -11,7 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::State;
 use crate::owner::{Owner, Owners};
-use crate::table::{Access, Kind};
+use crate::table::{Access, Kind, Table};
 
 const BUFFER_BYTES: usize = 128 << 10;
 /// A busy queue is read at its interval, so that its cost does not grow with the number of events.
@@ -24,6 +24,13 @@ const READS_MAX: usize = 100_000;
 const READS_PERIOD: Duration = Duration::from_secs(10);
 /// The highest priority without real-time scheduling.
 const NICENESS: i32 = -20;
+/// With this many changes, the reader waits for the table.
+const BACKLOG_MAX: usize = 4096;
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Changes of the table that wait for its lock. The holder may lack a processor for longer than a short program lives, so the reader
+/// continues meanwhile.
+type Backlog = Vec<Box<dyn FnOnce(&mut Table)>>;
 
 pub(crate) fn run(state: &State) -> io::Result<Infallible> {
     raise_priority();
@@ -33,6 +40,7 @@ pub(crate) fn run(state: &State) -> io::Result<Infallible> {
         count: 0,
         renewed_at: Instant::now(),
     };
+    let mut backlog = Backlog::new();
     let groups = [
         (&state.settings, Kind::Setting),
         (&state.writes, Kind::Write),
@@ -48,6 +56,7 @@ pub(crate) fn run(state: &State) -> io::Result<Infallible> {
             .into_iter()
             .filter(|it| !it.is_zero())
             .chain(reads.pause(Instant::now()))
+            .chain(backlog.first().map(|_| BACKLOG_INTERVAL))
             .min()
             .and_then(|it| Timespec::try_from(it).ok());
         rustix::io::retry_on_intr(|| poll(&mut polled, timeout.as_ref()))?;
@@ -63,14 +72,23 @@ pub(crate) fn run(state: &State) -> io::Result<Infallible> {
                     };
             }
             if kind == Kind::Read {
-                reads.spend(state, events.len(), now)?;
+                reads.spend(state, &mut backlog, events.len(), now)?;
             }
-            record(state, &mut owners, events, kind, now);
+            record(&mut backlog, &mut owners, events, kind, now);
         }
-        let mut table = state.table.lock();
-        table.has_new_mounts |= !polled[0].revents().is_empty();
-        if table.has_work() {
-            state.has_work.notify_one();
+        if !polled[0].revents().is_empty() {
+            backlog.push(Box::new(|table| table.has_new_mounts = true));
+        }
+        let is_full = backlog.len() >= BACKLOG_MAX;
+        if let Some(mut table) = state
+            .table
+            .try_lock()
+            .or_else(|| is_full.then(|| state.table.lock()))
+        {
+            backlog.drain(..).for_each(|change| change(&mut table));
+            if table.has_work() {
+                state.has_work.notify_one();
+            }
         }
     }
 }
@@ -86,11 +104,18 @@ impl ReadQuota {
         (self.count >= READS_MAX).then(|| READS_PERIOD.saturating_sub(now - self.renewed_at))
     }
 
-    fn spend(&mut self, state: &State, count: usize, now: Instant) -> io::Result<()> {
+    fn spend(
+        &mut self,
+        state: &State,
+        backlog: &mut Backlog,
+        count: usize,
+        now: Instant,
+    ) -> io::Result<()> {
         if now - self.renewed_at >= READS_PERIOD {
             if self.count >= READS_MAX {
-                let mut table = state.table.lock();
-                (table.has_new_mounts, table.has_lost_marks) = (true, true);
+                backlog.push(Box::new(|table| {
+                    (table.has_new_mounts, table.has_lost_marks) = (true, true)
+                }));
             }
             (self.count, self.renewed_at) = (0, now);
         }
@@ -120,16 +145,25 @@ fn raise_priority() {
     }
 }
 
-fn record(state: &State, owners: &mut Owners, events: Vec<Event<'_>>, kind: Kind, now: Instant) {
+fn record(
+    backlog: &mut Backlog,
+    owners: &mut Owners,
+    events: Vec<Event<'_>>,
+    kind: Kind,
+    now: Instant,
+) {
     let mut of_batch = HashMap::from([(0, None)]);
     for event in events {
         if event.has(libc::FAN_Q_OVERFLOW) && kind != Kind::Read {
-            let mut table = state.table.lock();
-            (table.complete_since, table.has_new_directories) = (now, true);
+            backlog.push(Box::new(move |table| {
+                (table.complete_since, table.has_new_directories) = (now, true)
+            }));
         } else if kind == Kind::Setting && event.has(crate::disks::SETTING_CHANGES) {
-            let mut table = state.table.lock();
-            table.setting_changes += 1;
-            table.has_new_directories |= event.has(libc::FAN_ONDIR);
+            let is_directory = event.has(libc::FAN_ONDIR);
+            backlog.push(Box::new(move |table| {
+                table.setting_changes += 1;
+                table.has_new_directories |= is_directory;
+            }));
         }
         let process = event.process();
         if let Some(owner) = of_batch
@@ -144,7 +178,10 @@ fn record(state: &State, owners: &mut Owners, events: Vec<Event<'_>>, kind: Kind
                 file_system: event.file_system(),
                 directory,
             };
-            state.table.lock().enqueue(access, name, event.file(), now);
+            let (name, file) = (name.to_owned(), event.file());
+            backlog.push(Box::new(move |table| {
+                table.enqueue(access, &name, file, now)
+            }));
         }
     }
 }
