@@ -332,6 +332,7 @@ fn rows<'a>(scope: &Scope, source: Party<'a>, target: Party<'a>) -> Rows<'a> {
         paths.retain(|path| !is_within(path, &past.shares));
     }
     let [our_change, their_change] = [source, target].map(Party::next_change);
+    let is_content = source.past.is_some_and(|past| past.set == Set::Content);
     let row = |path: &'a PathBuf| {
         let (source, target) = (
             source.state(path, our_change),
@@ -345,6 +346,8 @@ fn rows<'a>(scope: &Scope, source: Party<'a>, target: Party<'a>) -> Rows<'a> {
             _ if target.entry.is_none() && source.entry.is_some_and(Entry::is_directory) => {
                 Outcome::Copied
             }
+            // Neither does restoring a page that only the target has lost, and its clients need that page.
+            _ if is_content && target.entry.is_none() && target.is_changed => Outcome::Copied,
             Some(Ordering::Less) => Outcome::Held(Held::NewerOnTarget),
             Some(Ordering::Equal) | None => Outcome::Held(Held::Conflict),
         };

@@ -109,6 +109,20 @@ fn a_server_that_was_reverted_to_a_snapshot_does_not_pass_on_its_old_files() {
 }
 
 #[test]
+fn regression_lost_content_returns_but_a_removed_setting_does_not() {
+    for (set, expected) in [
+        (Set::Content, "test -e page"),
+        (Set::Settings, "test ! -e page"),
+    ] {
+        let site = agreed(set, "echo 1 >page; echo 1 >index");
+        site.sh(1, "rm page");
+        site.copy(0, &Choice::None);
+        site.sh(1, expected);
+        assert_eq!(held(&site, 0).is_empty(), set == Set::Content);
+    }
+}
+
+#[test]
 fn an_edit_after_an_interrupted_agreement_is_not_overwritten() {
     let site = agreed(Set::Settings, "echo 1 >main");
     for index in [0, 1] {
