@@ -8,6 +8,7 @@ use testbed::topology::Topology;
 use testbed::wait;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
+const REST_MAX: Duration = Duration::from_secs(3);
 /// As if Sidekick and another package had been installed first.
 const FURTHER_ACCOUNTS: &str = "useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin sidekick-console; adduser --system --group other";
 pub(crate) const FORM_CLUSTER: &str = "cat >/root/cluster.yaml <<END
@@ -91,7 +92,13 @@ impl Pair {
 
     #[track_caller]
     pub(crate) fn until(&self, server: &str, script: &str) -> String {
-        wait::until(script, DEADLINE, || self.attempt(server, script)).unwrap()
+        // `skcli cluster check` makes both servers run their checks. Without a rest, waiting would take a whole core from them.
+        let look = || {
+            let began = Instant::now();
+            let output = self.attempt(server, script);
+            output.inspect_err(|_| std::thread::sleep((began.elapsed() * 2).min(REST_MAX)))
+        };
+        wait::until(script, DEADLINE, look).unwrap()
     }
 
     /// The command fails, and its output has `text`.

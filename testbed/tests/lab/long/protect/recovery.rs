@@ -72,7 +72,7 @@ fn regression_a_hung_web_server_is_restarted_but_not_one_that_has_moved_its_port
     );
     pair.until(
         "s1",
-        "skcli module status shop | grep '^application  *not checked'",
+        "skcli module resources shop | grep -F 'port 8081 responds'",
     );
     pair.run("s1", "skcli module failures shop | grep ': 0;'; skcli module log shop | grep 'journalctl -u shop.service'");
 }
