@@ -425,6 +425,34 @@ mod tests {
     }
 
     #[test]
+    fn the_storage_and_the_needs_of_a_real_guest_are_found() {
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/testdata/outputs/virsh-dumpxml.xml"
+        );
+        let xml = std::fs::read_to_string(path).unwrap();
+        let domain = Domain::parse(&xml).unwrap();
+        let expected = [
+            "Disk /var/lib/libvirt/images/erp.qcow2",
+            "Layer /var/lib/libvirt/images/base.raw",
+            "State /var/lib/libvirt/qemu/nvram/erp_VARS.fd",
+            &format!("State {TPM_DIRECTORY}/{}/tpm2", domain.text("uuid")),
+            "Medium /usr/local/share/vm/kernel",
+            "Medium /usr/local/share/vm/initrd",
+        ];
+        assert_eq!(files(&xml), expected.join(", "));
+        assert_eq!(
+            (
+                domain.processors(),
+                domain.memory_bytes(),
+                domain.cards().len()
+            ),
+            (1, 256 << 20, 1)
+        );
+        assert_eq!(domain.obstacles(), Vec::<String>::new());
+    }
+
+    #[test]
     fn block_jobs_and_pinnings_are_found() {
         let job = BlockJob {
             device: "vda".to_owned(),

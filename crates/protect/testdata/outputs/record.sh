@@ -1,7 +1,8 @@
 #!/bin/bash
-# Prints one of the outputs in this directory, on a server of a booted lab. They are from systemd 257, Docker 26.1 and Podman 5.4:
+# Prints one of the outputs in this directory, on a server of a booted lab. They are from systemd 257, Docker 26.1, Podman 5.4 and libvirt 11.3:
 #   record.sh systemctl PROPERTIES    after testbed/tests/lab/long/protect/shop.sh, with PROPERTIES of crates/systemd/src/unit.rs
 #   record.sh docker|podman           in the image `engines`, with that engine and busybox-static
+#   record.sh virsh                   in the image `vm`, after `vm prepare` of testbed/guest and a reboot
 set -euo pipefail
 
 containers() {
@@ -21,7 +22,18 @@ containers() {
     "$engine" container inspect running paused finished crashed looping
 }
 
+guest() {
+    cd /var/lib/libvirt/images
+    {
+        vm disk base.raw
+        qemu-img create -f qcow2 -F raw -b base.raw erp.qcow2
+        vm create erp 50 "$PWD/erp.qcow2" uefi
+    } >/dev/null
+    virsh dumpxml erp
+}
+
 case $1 in
+virsh) guest ;;
 systemctl) systemctl show "$2" -- 'postgresql*' shop.service nightly.timer nightly.service systemd-journald.socket systemd-journald.service ;;
 docker | podman) containers "$1" ;;
 esac
