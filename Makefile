@@ -64,9 +64,9 @@ soak:
 bench:
 	@tools/setup bench
 	$(CARGO) build --locked --release --workspace --bin sknode --bin skcli --bin testbed
-	tools/build-release --optimized d4d353eb
+	tools/build-release --optimized a4883356
 	$(FAST)/testbed bench --seconds 1 --marks 1000000 --scattered-blocks 100000 \
-		--regressions --earlier $(FAST)/../earlier/d4d353eb/release/sknode $(BENCH)
+		--regressions --earlier $(FAST)/../earlier/a4883356/release/sknode $(BENCH)
 
 # A Debian package of the release build, checked: dist/sidekick_VERSION_ARCHITECTURE.deb.
 deb:

@@ -13,13 +13,13 @@ pub(crate) fn confirm(plan: &[String], sure: &Sure) -> Result<(), Failure> {
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(Failure::Usage {
-            what: format!(
+        return Err(Failure::usage(
+            format!(
                 "this cannot be undone, and there is no terminal for the confirmation: {}",
                 plan.join("; ")
             ),
-            next: "repeat the command with --yes".to_owned(),
-        });
+            "repeat the command with --yes",
+        ));
     }
     require_yes(
         plan,
@@ -30,11 +30,10 @@ pub(crate) fn confirm(plan: &[String], sure: &Sure) -> Result<(), Failure> {
 /// Asks whether to carry out a plan that was just shown.
 pub(crate) fn approve() -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
-        return Err(Failure::Usage {
-            what: "nothing was changed, because there is no terminal for the confirmation"
-                .to_owned(),
-            next: "repeat the command with --yes".to_owned(),
-        });
+        return Err(Failure::usage(
+            "nothing was changed, because there is no terminal for the confirmation",
+            "repeat the command with --yes",
+        ));
     }
     require_yes(&[], &format!("type {WORD} to continue: "))
 }
@@ -50,18 +49,11 @@ pub(crate) fn offer(question: &str) -> bool {
 }
 
 fn require_yes(plan: &[String], question: &str) -> Result<(), Failure> {
-    let typed = ask(plan, question).map_err(|source| Failure::Io {
-        action: "prompt on",
-        path: "the terminal".into(),
-        source,
-    })?;
+    let typed = ask(plan, question).map_err(Failure::io("prompt on", "the terminal"))?;
     if typed.trim() == WORD {
         Ok(())
     } else {
-        Err(Failure::Usage {
-            what: "nothing was done".to_owned(),
-            next: String::new(),
-        })
+        Err(Failure::usage("nothing was done", ""))
     }
 }
 

@@ -117,7 +117,7 @@ impl DaemonClient {
 /// Refuses a command for the local daemon on a system that cannot have one.
 pub(crate) fn require_server() -> Result<(), Failure> {
     if cfg!(windows) {
-        return Err(crate::remote::usage(
+        return Err(Failure::usage(
             "no daemon runs on Windows, so this command needs --host or a context",
             "skcli context add NAME --host SERVER --ca-file ca.pem --token-file FILE, then skcli context use NAME",
         ));

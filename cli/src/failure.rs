@@ -79,6 +79,25 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(crate) fn usage(what: impl Into<String>, next: impl Into<String>) -> Failure {
+        Failure::Usage {
+            what: what.into(),
+            next: next.into(),
+        }
+    }
+
+    /// For `map_err`.
+    pub(crate) fn io<E: Into<io::Error>>(
+        action: &'static str,
+        path: impl AsRef<Path>,
+    ) -> impl Fn(E) -> Failure {
+        move |error| Failure::Io {
+            action,
+            path: path.as_ref().to_owned(),
+            source: error.into(),
+        }
+    }
+
     /// Turns the error of a call into a failure. A daemon puts an `Explained` into its errors.
     pub(crate) fn from_status(status: Status) -> Failure {
         use std::error::Error;

@@ -114,10 +114,6 @@ fn block_on(verb: impl Future<Output = Result<u8, Failure>>) -> Result<u8, Failu
         .enable_all()
         .build();
     runtime
-        .map_err(|source| Failure::Io {
-            action: "start",
-            path: "runtime".into(),
-            source,
-        })?
+        .map_err(Failure::io("start", "runtime"))?
         .block_on(verb)
 }

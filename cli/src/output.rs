@@ -138,11 +138,7 @@ impl Output {
         match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
             // The reader closed the pipe, as `head` does. That is no failure.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
-            written => written.map_err(|source| Failure::Io {
-                action: "write",
-                path: "standard output".into(),
-                source,
-            }),
+            written => written.map_err(Failure::io("write", "standard output")),
         }
     }
 

@@ -39,11 +39,7 @@ pub(crate) fn read_file(file: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let limit = PACKAGE_BYTES_MAX as u64 + 1;
     let opened = File::open(file).and_then(|opened| opened.take(limit).read_to_end(&mut bytes));
-    opened.map_err(|source| Failure::Io {
-        action: "read",
-        path: file.to_owned(),
-        source,
-    })?;
+    opened.map_err(Failure::io("read", file))?;
     Ok(bytes)
 }
 
@@ -59,9 +55,11 @@ pub(crate) fn module_name_of(file: &Path) -> Result<String, Failure> {
         .and_then(|stem| stem.to_str())
         .unwrap_or_default()
         .to_owned();
-    values::module_name(&name).map_err(|expected| Failure::Usage {
-        what: format!("\"{name}\" is not a valid module name: {expected}"),
-        next: "repeat the command with -m NAME".to_owned(),
+    values::module_name(&name).map_err(|expected| {
+        Failure::usage(
+            format!("\"{name}\" is not a valid module name: {expected}"),
+            "repeat the command with -m NAME",
+        )
     })
 }
 

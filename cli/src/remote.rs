@@ -47,14 +47,14 @@ pub(crate) fn choose(
     ];
     if named.into_iter().filter(|is_named| *is_named).count() > 1 {
         let what = "give only one of --host, --context, and --root or --socket";
-        return Err(usage(what, "skcli --help"));
+        return Err(Failure::usage(what, "skcli --help"));
     }
     if wanted.host.is_some() {
         return Console::given(wanted).map(Some);
     }
     if wanted.ca_file.is_some() || wanted.fingerprint.is_some() || wanted.token_file.is_some() {
         let what = "--ca-file, --fingerprint and --token-file need --host";
-        return Err(usage(what, "skcli --help"));
+        return Err(Failure::usage(what, "skcli --help"));
     }
     if let Some(name) = &wanted.context {
         return Contexts::load()?.get(name).cloned().map(Some);
@@ -85,13 +85,6 @@ pub(crate) fn why_local() -> Option<&'static str> {
     }
 }
 
-pub(crate) fn usage(what: impl Into<String>, next: &str) -> Failure {
-    Failure::Usage {
-        what: what.into(),
-        next: next.to_owned(),
-    }
-}
-
 impl Console {
     /// From `--host` and the options that go with it.
     pub(crate) fn given(wanted: &Destination) -> Result<Console, Failure> {
@@ -101,7 +94,7 @@ impl Console {
             (None, Some(fingerprint)) => tls::fingerprint(fingerprint)?,
             (Some(_), Some(_)) | (None, None) => {
                 let what = "--host needs either --ca-file or --fingerprint";
-                return Err(usage(what, tls::GET_CERTIFICATE));
+                return Err(Failure::usage(what, tls::GET_CERTIFICATE));
             }
         };
         let token = match &wanted.token_file {
@@ -110,7 +103,7 @@ impl Console {
         };
         let token = token.trim_start_matches('\u{feff}').trim();
         if !token.starts_with(TOKEN_PREFIX) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(usage(
+            return Err(Failure::usage(
                 format!("--host needs a console token, which starts with {TOKEN_PREFIX}"),
                 "create one in the console, and pass it with --token-file or SIDEKICK_TOKEN",
             ));
@@ -162,7 +155,7 @@ impl Console {
 
 /// It does not quote the address, in which somebody may have put a password.
 fn bad_url() -> Failure {
-    usage(
+    Failure::usage(
         "--host must be HOST, HOST:PORT or https://HOST:PORT",
         "skcli --help",
     )
@@ -193,7 +186,10 @@ fn host_and_port(url: &str) -> Result<(String, u16), Failure> {
 fn read(path: &Path) -> Result<String, Failure> {
     if path.to_string_lossy().starts_with(TOKEN_PREFIX) && !path.exists() {
         let what = "a token cannot be passed as an argument, because other users can see arguments";
-        return Err(usage(what, "put it in a file, or in SIDEKICK_TOKEN"));
+        return Err(Failure::usage(
+            what,
+            "put it in a file, or in SIDEKICK_TOKEN",
+        ));
     }
     let mut bytes = Vec::new();
     let read = if path == Path::new("-") {
@@ -204,11 +200,7 @@ fn read(path: &Path) -> Result<String, Failure> {
     // Windows PowerShell redirects output in UTF-16.
     let text = module::text_of(&bytes).map(String::from);
     read.and(text.ok_or_else(|| io::Error::other("it is neither UTF-8 nor UTF-16")))
-        .map_err(|source| Failure::Io {
-            action: "read",
-            path: path.to_owned(),
-            source,
-        })
+        .map_err(Failure::io("read", path))
 }
 
 #[cfg(test)]

@@ -25,7 +25,8 @@ pub(crate) fn since(then: BootTime) -> Duration {
 }
 
 /// Wall clock in milliseconds, for display; zero when it is set before 1970.
-pub(crate) fn unix_ms() -> u64 {
+#[must_use]
+pub fn unix_ms() -> u64 {
     let since_epoch = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();

@@ -21,7 +21,7 @@ mod raft;
 pub mod state;
 pub mod untrusted;
 
-pub use clock::now as boot_time;
+pub use clock::{now as boot_time, unix_ms};
 pub use handle::{
     BootstrapError, Consensus, Options, SeizeError, StartError, Status, ThirdVoteStatus,
 };

@@ -1,12 +1,11 @@
 //! A place in the log, with the term that distinguishes it from the same place in another history.
 
-use std::fmt;
-
 /// The end of a log: the last entry's term, then its index. Positions are ordered in the same way, as in Raft's votes.
 ///
 /// The length alone does not distinguish an old log from a new one. A copy may end in an entry that was never committed, while the log
 /// itself went on with an entry of a later term. And after its tail was overwritten, a log may be shorter than before, with a later term.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, derive_more::Display)]
+#[display("entry {index} of term {term}")]
 pub struct LogPosition {
     /// Term of the entry; 0 before the first.
     pub term: u64,
@@ -22,12 +21,6 @@ impl LogPosition {
         } else {
             other
         }
-    }
-}
-
-impl fmt::Display for LogPosition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "entry {} of term {}", self.index, self.term)
     }
 }
 

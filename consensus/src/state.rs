@@ -91,16 +91,16 @@ pub struct ClusterState {
     pub events: VecDeque<Event>,
     /// The number of the newest event.
     pub last_event: EventId,
-    /// The farm and light modules. A snapshot has them behind the rest, so that the first release can read one without farms.
+    /// The farm and light modules. A snapshot has them behind the rest.
     #[serde(skip)]
     pub farms: Farms,
-    /// The documents. A snapshot has them behind the farms, for the same reason.
+    /// The documents. A snapshot has them behind the farms.
     #[serde(skip)]
     pub documents: Documents,
     /// The third vote of a pair. A snapshot has it behind the documents.
     #[serde(skip)]
     pub third_vote: ThirdVote,
-    /// What the events have established. A snapshot has it last, where earlier releases do not look.
+    /// What the events have established. A snapshot has it last.
     #[serde(skip)]
     pub facts: Facts,
 }

@@ -3,7 +3,7 @@
 use crate::app::App;
 use crate::clock::unix_ms;
 use crate::crypto::sha256;
-use crate::daemon::answer;
+use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
 use crate::extract::{attached, flag, number};
 use crate::login::person::Person;
 use crate::outcome::Outcome;
@@ -47,6 +47,16 @@ impl Change {
             person,
             is_dry_run,
         })
+    }
+
+    /// Awaits the daemon's response to `call`. `command` holds the arguments with which `skcli` does the same.
+    pub(crate) async fn outcome(
+        &self,
+        command: &[&str],
+        call: impl Future<Output = Result<tonic::Response<api::v1::ChangeReply>, tonic::Status>> + Send,
+    ) -> Result<Outcome, Problem> {
+        let reply = answer_within(CHANGE_DEADLINE, call).await?;
+        Ok(Outcome::new(reply, self.is_dry_run, command))
     }
 
     /// After this time the client gets 202. With `wait=0` it still waits for the daemon to accept or refuse.

@@ -18,7 +18,8 @@ pub(crate) const REFUSED: &str = "the request was refused";
 const PART_CHARS_MAX: usize = 5000;
 
 /// Why a request was refused.
-#[derive(Debug, Clone, Serialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, ToSchema, derive_more::Display)]
+#[display("{title}: {detail}; next: {next}")]
 pub(crate) struct Problem {
     /// `urn:sidekick:KIND`. It is stable, for programs and translations.
     #[serde(rename = "type")]
@@ -211,12 +212,6 @@ fn http_status(code: Code) -> u16 {
         Code::ResourceExhausted => 429,
         Code::Ok | Code::Unknown | Code::Internal | Code::DataLoss => 500,
         Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::Cancelled => 503,
-    }
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}; next: {}", self.title, self.detail, self.next)
     }
 }
 

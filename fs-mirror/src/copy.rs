@@ -174,6 +174,18 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// For `map_err`.
+    pub(crate) fn io<E: Into<io::Error>>(
+        action: &'static str,
+        path: impl AsRef<Path>,
+    ) -> impl Fn(E) -> OpenError {
+        move |error| OpenError::Io {
+            action,
+            path: path.as_ref().to_owned(),
+            source: error.into(),
+        }
+    }
+
     /// True when the directory exists but is not the copy of this server.
     pub fn is_another_directory(&self) -> bool {
         matches!(
@@ -246,12 +258,8 @@ impl Copy {
         };
         let was_used = epoch.epoch() > Epoch(0);
         inner_mounts::warn(&config, &root, &directory);
-        let disk =
-            Disk::open(&root, &config.run_dir, &directory).map_err(|errno| OpenError::Io {
-                action: "open",
-                path: directory.clone(),
-                source: errno.into(),
-            })?;
+        let disk = Disk::open(&root, &config.run_dir, &directory)
+            .map_err(OpenError::io("open", &directory))?;
         let is_beside_state = is_on_one_disk(&root, &config.state_dir);
         raise_descriptor_limit();
         let root = Arc::new(root);
@@ -261,12 +269,8 @@ impl Copy {
         let inner = Vec::from_iter(
             inner.map(|path| (path.clone(), nesting::mount_point(&config.run_dir, &path))),
         );
-        let journal =
-            journaling::open(&config, &root, &custody).map_err(|source| OpenError::Io {
-                action: "remove the journal in",
-                path: config.state_dir.clone(),
-                source,
-            })?;
+        let journal = journaling::open(&config, &root, &custody)
+            .map_err(OpenError::io("remove the journal in", &config.state_dir))?;
         let (journal, mounted_note) = (Arc::new(journal), opened::mounted_note(&config));
         // Beside a nested directory is the outer one.
         let beside = if nested.is_some() {
@@ -277,11 +281,8 @@ impl Copy {
         let mut aside = Aside::locate(beside, &config.state_dir, Arc::clone(&custody), &root);
         aside.journal = Some(Arc::clone(&journal));
         aside.nested = config.nested().to_vec();
-        opened::note(&config.run_dir, &config.state_dir).map_err(|source| OpenError::Io {
-            action: "record the open copy in",
-            path: config.run_dir,
-            source,
-        })?;
+        opened::note(&config.run_dir, &config.state_dir)
+            .map_err(OpenError::io("record the open copy in", &config.run_dir))?;
         Ok(Arc::new(Copy {
             border: config.local_files.map(|rule| Border::new(rule, &root)),
             former: Mutex::new(FormerCopy::of(root.as_fd())),
@@ -560,11 +561,7 @@ fn canonical(directory: &Path) -> Result<PathBuf, OpenError> {
         .map_err(|source| match source.kind() {
             io::ErrorKind::NotFound => OpenError::Missing(directory.to_owned()),
             io::ErrorKind::NotADirectory => OpenError::NotADirectory(directory.to_owned()),
-            _ => OpenError::Io {
-                action: "resolve",
-                path: directory.to_owned(),
-                source,
-            },
+            _ => OpenError::io("resolve", directory)(source),
         })?;
     if canonical == Path::new("/") {
         return Err(OpenError::RootDirectory);
@@ -576,13 +573,7 @@ fn canonical(directory: &Path) -> Result<PathBuf, OpenError> {
 }
 
 fn open_root(directory: &Path) -> Result<OwnedFd, OpenError> {
-    let io = |action| {
-        move |e: Errno| OpenError::Io {
-            action,
-            path: directory.to_owned(),
-            source: e.into(),
-        }
-    };
+    let io = |action| OpenError::io::<Errno>(action, directory);
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let root = openat(CWD, directory, flags, Mode::empty()).map_err(|e| match e {
         Errno::NOTDIR => OpenError::NotADirectory(directory.to_owned()),
@@ -634,11 +625,7 @@ fn create_state_dir(state_dir: &Path, directory: &Path) -> Result<(), OpenError>
         .recursive(true)
         .mode(0o700)
         .create(state_dir)
-        .map_err(|source| OpenError::Io {
-            action: "create the state directory",
-            path: state_dir.to_owned(),
-            source,
-        })
+        .map_err(OpenError::io("create the state directory", state_dir))
 }
 
 /// Files that applications have open take descriptors, and known objects are reached faster through one (see

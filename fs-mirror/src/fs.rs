@@ -70,6 +70,7 @@ use crate::stream::change::{Change, FileId};
 use crate::tuning::CacheMode;
 
 pub use crate::copy::errno::{DiskFault, Errno};
+pub(crate) use attributes::timespec;
 pub use attributes::{KernelAttributes, SetAttributes, TimeChange};
 pub use copy_range::Copying;
 pub use creator::Caller;

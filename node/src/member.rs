@@ -3,7 +3,7 @@
 use consensus::state::command::ServerStarted;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use api::peer::v1::ServerSurvey;
 use consensus::liveness::{BootTime, Timing};
@@ -359,11 +359,4 @@ impl Member {
     }
 }
 
-/// Wall-clock milliseconds, only for display.
-pub fn unix_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| {
-            u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-        })
-}
+pub use consensus::unix_ms;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Console, usage};
+use super::Console;
 use crate::failure::Failure;
 use crate::platform::{self, SETTINGS};
 
@@ -27,44 +27,37 @@ impl Contexts {
     }
 
     fn read(path: &Path) -> Result<Contexts, Failure> {
-        let failed = |source: io::Error| Failure::Io {
-            action: "read",
-            path: path.to_owned(),
-            source,
-        };
+        let failed = Failure::io::<io::Error>("read", path);
         let shown = path.display();
-        if platform::is_open_to_others(&fs::metadata(path).map_err(failed)?) {
+        if platform::is_open_to_others(&fs::metadata(path).map_err(&failed)?) {
             let what = format!("{shown} contains tokens and is accessible to other users");
-            return Err(usage(
+            return Err(Failure::usage(
                 what,
-                &module::shell_words(&["chmod", "600", &path.to_string_lossy()]),
+                module::shell_words(&["chmod", "600", &path.to_string_lossy()]),
             ));
         }
         // The text of the error could quote a token.
-        serde_json::from_slice(&fs::read(path).map_err(failed)?).map_err(|error| {
+        serde_json::from_slice(&fs::read(path).map_err(&failed)?).map_err(|error| {
             let what = format!("{shown}:{}: not a valid contexts file", error.line());
-            usage(what, "correct the file, or remove it")
+            Failure::usage(what, "correct the file, or remove it")
         })
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<&Console, Failure> {
-        let unknown = || usage(format!("there is no context {name}"), "skcli context list");
+        let unknown =
+            || Failure::usage(format!("there is no context {name}"), "skcli context list");
         self.contexts.get(name).ok_or_else(unknown)
     }
 
     pub(crate) fn save(&self) -> Result<(), Failure> {
         let no_home = || {
-            usage(
+            Failure::usage(
                 "contexts need a home directory",
-                &format!("set {}", SETTINGS.0),
+                format!("set {}", SETTINGS.0),
             )
         };
         let path = path().ok_or_else(no_home)?;
-        self.write(&path).map_err(|source| Failure::Io {
-            action: "write",
-            path,
-            source,
-        })
+        self.write(&path).map_err(Failure::io("write", &path))
     }
 
     /// Replaces the file in one step.

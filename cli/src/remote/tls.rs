@@ -2,7 +2,6 @@
 
 pub(super) use http_client::{ConsoleTrust as Trust, certificate_refusal as refusal};
 
-use super::usage;
 use crate::failure::Failure;
 
 pub(super) const GET_CERTIFICATE: &str =
@@ -10,12 +9,12 @@ pub(super) const GET_CERTIFICATE: &str =
 
 pub(super) fn authorities(pem: String) -> Result<Trust, Failure> {
     Trust::authorities(pem)
-        .ok_or_else(|| usage("--ca-file contains no PEM certificate", GET_CERTIFICATE))
+        .ok_or_else(|| Failure::usage("--ca-file contains no PEM certificate", GET_CERTIFICATE))
 }
 
 pub(super) fn fingerprint(text: &str) -> Result<Trust, Failure> {
     Trust::fingerprint(text).ok_or_else(|| {
-        usage(
+        Failure::usage(
             "--fingerprint must have 64 hexadecimal digits",
             "skcli console certificate --json    # on a server",
         )

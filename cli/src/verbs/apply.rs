@@ -45,14 +45,13 @@ pub(crate) async fn apply(
     output: &Output,
 ) -> Result<u8, Failure> {
     if let Some(console) = daemon.console() {
-        return Err(Failure::Usage {
-            what: format!(
+        return Err(Failure::usage(
+            format!(
                 "apply changes the machine on which it runs, and cannot be used through the console at {}",
                 console.url
             ),
-            next: "repeat the command as root on each server, without --host and --context"
-                .to_owned(),
-        });
+            "repeat the command as root on each server, without --host and --context",
+        ));
     }
     let mut description = file::read(&args.file)?;
     for protect in description
@@ -106,10 +105,8 @@ pub(super) async fn install(
 ) -> Result<u8, Failure> {
     let (description, me) = export::members(daemon).await?;
     let servers = description.servers_of(new.servers);
-    let mut wish = Wish::of_template(new.filling, servers).map_err(|what| Failure::Usage {
-        what,
-        next: "skcli module new --help".to_owned(),
-    })?;
+    let mut wish = Wish::of_template(new.filling, servers)
+        .map_err(|what| Failure::usage(what, "skcli module new --help"))?;
     if !wish.units.is_empty() || !wish.directories.is_empty() {
         let preparation = new.filling.preparation(Family::local());
         say(output, &format!("each server needs: {preparation}"))?;

@@ -23,9 +23,11 @@ pub(super) async fn verbose_state(
     daemon: &DaemonClient,
     output: &Output,
 ) -> Result<u8, Failure> {
-    let module = args.name.get().ok_or_else(|| Failure::Usage {
-        what: "-v needs the name of one module".to_owned(),
-        next: "skcli module status -v NAME".to_owned(),
+    let module = args.name.get().ok_or_else(|| {
+        Failure::usage(
+            "-v needs the name of one module",
+            "skcli module status -v NAME",
+        )
     })?;
     let told = match run(module.clone(), "state", daemon).await {
         // A member that cannot run the script, such as a witness, still knows the state.

@@ -256,9 +256,11 @@ fn server_name(given: Option<&str>) -> Result<String, Failure> {
         .unwrap_or_default()
         .to_lowercase();
     let host = host.trim();
-    member_name(host.split('.').next().unwrap_or_default()).map_err(|_| Failure::Usage {
-        what: format!("the host name \"{host}\" is not a valid server name"),
-        next: "repeat the command with --server NAME".to_owned(),
+    member_name(host.split('.').next().unwrap_or_default()).map_err(|_| {
+        Failure::usage(
+            format!("the host name \"{host}\" is not a valid server name"),
+            "repeat the command with --server NAME",
+        )
     })
 }
 
@@ -273,9 +275,6 @@ fn checked_addresses(given: &[String]) -> Result<Vec<String>, Failure> {
 fn checked_address(address: &str) -> Result<String, Failure> {
     match module::hosts::Endpoint::parse(address) {
         Ok(_) => Ok(address.to_owned()),
-        Err(what) => Err(Failure::Usage {
-            what,
-            next: String::new(),
-        }),
+        Err(what) => Err(Failure::usage(what, "")),
     }
 }

@@ -71,11 +71,8 @@ pub(crate) async fn completions(
 
 /// Writes a page for each verb into a directory that exists.
 pub(crate) fn manual(directory: &Path) -> Result<u8, Failure> {
-    clap_mangen::generate_to(Args::command(), directory).map_err(|source| Failure::Io {
-        action: "write",
-        path: directory.to_owned(),
-        source,
-    })?;
+    clap_mangen::generate_to(Args::command(), directory)
+        .map_err(Failure::io("write", directory))?;
     Ok(0)
 }
 

@@ -62,12 +62,12 @@ pub(super) async fn config(
 async fn entry_of(name: &str, number: u64, daemon: &DaemonClient) -> Result<u64, Failure> {
     let reply = in_force(name, daemon).await?;
     let found = reply.versions.iter().find(|each| each.number == number);
-    found
-        .map(|each| each.version)
-        .ok_or_else(|| Failure::Usage {
-            what: format!("this server has no version v{number} of the configuration"),
-            next: format!("skcli module config {name} --history"),
-        })
+    found.map(|each| each.version).ok_or_else(|| {
+        Failure::usage(
+            format!("this server has no version v{number} of the configuration"),
+            format!("skcli module config {name} --history"),
+        )
+    })
 }
 
 async fn in_force(name: &str, daemon: &DaemonClient) -> Result<ConfigurationReply, Failure> {
@@ -79,10 +79,7 @@ async fn in_force(name: &str, daemon: &DaemonClient) -> Result<ConfigurationRepl
 }
 
 fn usage(what: String) -> Failure {
-    Failure::Usage {
-        what,
-        next: "skcli module config --help".to_owned(),
-    }
+    Failure::usage(what, "skcli module config --help")
 }
 
 async fn show(

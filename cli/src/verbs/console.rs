@@ -83,21 +83,16 @@ async fn set(args: &Set, daemon: &DaemonClient, output: &Output) -> Result<u8, F
 fn read_pem(path: &Path) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(PEM_BYTES_MAX).read_to_end(&mut bytes));
-    let length = read.map_err(|source| Failure::Io {
-        action: "read",
-        path: path.to_owned(),
-        source,
-    })?;
+    let length = read.map_err(Failure::io("read", path))?;
     let text = String::from_utf8_lossy(&bytes).replace('\r', "");
     if length as u64 == PEM_BYTES_MAX || !text.contains("-----BEGIN ") {
-        return Err(Failure::Usage {
-            what: format!(
+        return Err(Failure::usage(
+            format!(
                 "{} is not PEM: ASCII text with a line -----BEGIN, of less than 64 KiB",
                 path.display()
             ),
-            next: "openssl x509 -inform der -in FILE    or    openssl pkcs12 -nodes -in FILE"
-                .to_owned(),
-        });
+            "openssl x509 -inform der -in FILE    or    openssl pkcs12 -nodes -in FILE",
+        ));
     }
     Ok(text)
 }

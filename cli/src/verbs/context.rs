@@ -6,7 +6,7 @@ use crate::args::remote::{ContextVerb, Destination};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::remote::contexts::Contexts;
-use crate::remote::{Console, usage, why_local};
+use crate::remote::{Console, why_local};
 
 pub(crate) fn run(
     verb: &ContextVerb,
@@ -19,7 +19,10 @@ pub(crate) fn run(
         ContextVerb::Add { name } => {
             if all.contexts.contains_key(name) {
                 let next = format!("skcli context remove {name}");
-                return Err(usage(format!("the context {name} already exists"), &next));
+                return Err(Failure::usage(
+                    format!("the context {name} already exists"),
+                    &next,
+                ));
             }
             let console = Console::given(wanted)?;
             let done = format!("the context {name} points to {}", console.url);
@@ -36,7 +39,10 @@ pub(crate) fn run(
             let done = format!("commands go to {}", all.get(name)?.url);
             if let Some(why) = why_local() {
                 let what = format!("no current context applies here, because {why}");
-                return Err(usage(what, &format!("skcli --context {name} status")));
+                return Err(Failure::usage(
+                    what,
+                    format!("skcli --context {name} status"),
+                ));
             }
             all.current = Some(name.clone());
             done

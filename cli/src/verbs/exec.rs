@@ -10,9 +10,11 @@ use crate::failure::Failure;
 #[cfg_attr(windows, expect(unused, reason = "Windows has no daemon"))]
 pub(super) async fn exec(args: &Exec, daemon: &DaemonClient) -> Result<u8, Failure> {
     let module = args.name.get();
-    let failure = |what: String| Failure::Usage {
-        what: format!("the command was not run: {what}"),
-        next: format!("skcli module exec {module} -- COMMAND    # as root on the primary"),
+    let failure = |what: String| {
+        Failure::usage(
+            format!("the command was not run: {what}"),
+            format!("skcli module exec {module} -- COMMAND    # as root on the primary"),
+        )
     };
     let request = ConfigurationRequest {
         module: module.clone(),
@@ -42,11 +44,7 @@ pub(super) async fn exec(args: &Exec, daemon: &DaemonClient) -> Result<u8, Failu
         let source = std::process::Command::new(&words[0])
             .args(&words[1..])
             .exec();
-        return Err(Failure::Io {
-            action: "run",
-            path: words.swap_remove(0).into(),
-            source,
-        });
+        return Err(Failure::io("run", &words[0])(source));
     }
     Err(failure("it works only on the server itself".to_owned()))
 }

@@ -49,10 +49,11 @@ async fn traffic(
     output: &Output,
 ) -> Result<u8, Failure> {
     let module = args.name.get(calling_module());
-    let module = module.ok_or_else(|| Failure::Usage {
-        what: "the module name is missing".to_owned(),
-        next: "skcli farm traffic open -m NAME    or    skcli farm traffic close -m NAME"
-            .to_owned(),
+    let module = module.ok_or_else(|| {
+        Failure::usage(
+            "the module name is missing",
+            "skcli farm traffic open -m NAME    or    skcli farm traffic close -m NAME",
+        )
     })?;
     let request = TrafficRequest {
         module: module.clone(),

@@ -32,11 +32,8 @@ pub(super) async fn import(
         errors,
         check: "skcli cluster import --dry-run",
     })?;
-    let own = crate::platform::own_addresses().map_err(|source| Failure::Io {
-        action: "list",
-        path: "the network interfaces".into(),
-        source,
-    })?;
+    let own =
+        crate::platform::own_addresses().map_err(Failure::io("list", "the network interfaces"))?;
     let here = server_here(&cluster.servers, &own);
     let is_first = here == Some(0);
     let mut lines = Vec::new();

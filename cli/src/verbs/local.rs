@@ -54,10 +54,10 @@ fn check_configuration(file: &Path) -> Result<Checked, Failure> {
 pub(super) fn pack(args: &Pack, output: &Output) -> Result<u8, Failure> {
     let directory = &args.directory;
     if !directory.is_dir() {
-        return Err(Failure::Usage {
-            what: format!("{} is not a directory", directory.display()),
-            next: String::new(),
-        });
+        return Err(Failure::usage(
+            format!("{} is not a directory", directory.display()),
+            "",
+        ));
     }
     let bytes = package::read(directory)?;
     let hash = package::check(directory, &bytes)?.hash();
@@ -74,11 +74,7 @@ pub(super) fn pack(args: &Pack, output: &Output) -> Result<u8, Failure> {
         let plan = text::pack_plan(&packed, file.exists());
         return output.planned(&plan);
     }
-    write(&file, &bytes).map_err(|source| Failure::Io {
-        action: "write",
-        path: file.clone(),
-        source,
-    })?;
+    write(&file, &bytes).map_err(Failure::io("write", &file))?;
     output.answer(|| json::packed(&packed), || text::packed(&packed))
 }
 

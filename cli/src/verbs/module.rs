@@ -165,10 +165,10 @@ async fn force(args: &Prim, daemon: &DaemonClient, output: &Output) -> Result<u8
     let is_dry_run = waited.change.dry_run || !is_complete;
     let name = waited.change.name.get();
     if args.placed.all {
-        return Err(Failure::Usage {
-            what: "--all is not possible here, because only one server can be primary".to_owned(),
-            next: format!("skcli module promote {name} --server NAME --force"),
-        });
+        return Err(Failure::usage(
+            "--all is not possible here, because only one server can be primary",
+            format!("skcli module promote {name} --server NAME --force"),
+        ));
     }
     let request = ForceRequest {
         module: name.clone(),

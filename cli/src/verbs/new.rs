@@ -28,13 +28,13 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
     // A run with --install that was cut off has left this very module.
     let is_written = args.install && holds(directory, &files);
     if !is_written && fs::symlink_metadata(directory).is_ok() {
-        return Err(Failure::Usage {
-            what: format!(
+        return Err(Failure::usage(
+            format!(
                 "{} already exists, and was not changed",
                 directory.display()
             ),
-            next: format!("{} -o ANOTHER-DIRECTORY", typed(&filling.command(&[]))),
-        });
+            format!("{} -o ANOTHER-DIRECTORY", typed(&filling.command(&[]))),
+        ));
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     let step = text::step(directory, &names);
@@ -43,11 +43,7 @@ pub(super) async fn new(args: &New, daemon: &DaemonClient, output: &Output) -> R
         return output.planned(&plan);
     }
     if !args.dry_run && !is_written {
-        write(directory, &files).map_err(|source| Failure::Io {
-            action: "write",
-            path: directory.to_owned(),
-            source,
-        })?;
+        write(directory, &files).map_err(Failure::io("write", directory))?;
     }
     if args.install {
         let plan = Plan::from_iter((!is_written).then_some(step)).printed();
@@ -110,17 +106,11 @@ fn refusal(error: &TemplateError, filling: &Filling<'_>, args: &New) -> Failure 
     if let Some(output) = &args.output {
         command.extend(["-o".to_owned(), output.display().to_string()]);
     }
-    Failure::Usage {
-        what: error.to_string(),
-        next: typed(&command),
-    }
+    Failure::usage(error.to_string(), typed(&command))
 }
 
 fn see_list(what: String) -> Failure {
-    Failure::Usage {
-        what,
-        next: "skcli module new --list".to_owned(),
-    }
+    Failure::usage(what, "skcli module new --list")
 }
 
 fn install(module: &str, directory: &Path) -> String {

@@ -70,6 +70,8 @@ pub(crate) async fn protect(
         };
         output.progress(&format!("{work}; this continues if you press Ctrl-C"))?;
     }
+    // A console closes the connection while the question waits.
+    client = daemon.protection().await?;
     let mut done = answer(
         WAIT_S,
         client.protect(ProtectRequest {
@@ -139,14 +141,11 @@ pub(crate) async fn unprotect(
         dry_run,
         author: author(),
     };
-    change(&module, &args.sure, output, async |dry_run| {
-        answer(
-            WAIT_S,
-            daemon.protection().await?.unprotect(request(dry_run)),
-        )
-        .await
-    })
-    .await
+    let call = async |dry_run| {
+        let mut client = daemon.protection().await?;
+        answer(WAIT_S, client.unprotect(request(dry_run))).await
+    };
+    change(&module, &args.sure, output, call).await
 }
 
 pub(super) async fn match_servers(
@@ -162,14 +161,11 @@ pub(super) async fn match_servers(
         dry_run,
         author: author(),
     };
-    change(&module, &args.sure, output, async |dry_run| {
-        answer(
-            WAIT_S,
-            daemon.protection().await?.match_servers(request(dry_run)),
-        )
-        .await
-    })
-    .await
+    let call = async |dry_run| {
+        let mut client = daemon.protection().await?;
+        answer(WAIT_S, client.match_servers(request(dry_run))).await
+    };
+    change(&module, &args.sure, output, call).await
 }
 
 pub(super) async fn saved(
@@ -203,14 +199,11 @@ pub(super) async fn restore_files(
         dry_run,
         author: author(),
     };
-    change(&module, &args.sure, output, async |dry_run| {
-        answer(
-            WAIT_S,
-            daemon.protection().await?.restore_files(request(dry_run)),
-        )
-        .await
-    })
-    .await
+    let call = async |dry_run| {
+        let mut client = daemon.protection().await?;
+        answer(WAIT_S, client.restore_files(request(dry_run))).await
+    };
+    change(&module, &args.sure, output, call).await
 }
 
 pub(super) async fn coverage(
@@ -239,14 +232,11 @@ pub(super) async fn add(args: &Add, daemon: &DaemonClient, output: &Output) -> R
         dry_run,
         author: author(),
     };
-    change(&module, &args.sure, output, async |dry_run| {
-        answer(
-            WAIT_S,
-            daemon.protection().await?.add_paths(request(dry_run)),
-        )
-        .await
-    })
-    .await
+    let call = async |dry_run| {
+        let mut client = daemon.protection().await?;
+        answer(WAIT_S, client.add_paths(request(dry_run))).await
+    };
+    change(&module, &args.sure, output, call).await
 }
 
 /// With `--yes` the plan is not printed: it may quote a password, and the output of a script ends up in logs.

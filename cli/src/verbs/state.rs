@@ -73,9 +73,11 @@ async fn watch(args: &State, daemon: &DaemonClient, output: &Output) -> Result<u
 
 /// `state -q`: prints the state on one server as a word, and returns its number.
 async fn quiet_state(args: &State, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
-    let module = args.name.get().ok_or_else(|| Failure::Usage {
-        what: "-q needs the name of one module".to_owned(),
-        next: "skcli module status -q NAME".to_owned(),
+    let module = args.name.get().ok_or_else(|| {
+        Failure::usage(
+            "-q needs the name of one module",
+            "skcli module status -q NAME",
+        )
     })?;
     let server = match &args.server {
         Some(server) => server.clone(),
@@ -100,8 +102,10 @@ pub(super) async fn answering_server(daemon: &DaemonClient) -> Result<String, Fa
 
 fn state_on(server: &str, reply: &ModuleStateReply) -> Result<ModuleState, Failure> {
     let found = reply.servers.iter().find(|one| one.server == server);
-    found.map(|one| one.state()).ok_or_else(|| Failure::Usage {
-        what: format!("module {} is not on server {server}", reply.module),
-        next: format!("skcli module status {}", reply.module),
+    found.map(|one| one.state()).ok_or_else(|| {
+        Failure::usage(
+            format!("module {} is not on server {server}", reply.module),
+            format!("skcli module status {}", reply.module),
+        )
     })
 }

@@ -15,8 +15,8 @@ use crate::args::remote::Support;
 use crate::connection::DaemonClient;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::remote::Console;
 use crate::remote::contexts::write_private;
-use crate::remote::{Console, usage};
 
 /// The console stops collecting after a minute.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(180);
@@ -37,17 +37,13 @@ pub(crate) async fn run(
     });
     if path.exists() {
         let what = format!("{} already exists, and was not changed", path.display());
-        return Err(usage(what, "skcli support NEW_FILE"));
+        return Err(Failure::usage(what, "skcli support NEW_FILE"));
     }
     let (file, missing) = match daemon.console() {
         Some(console) => fetch(console, args.hide_names).await?,
         None => make(root, daemon.socket(), args.hide_names)?,
     };
-    write_private(&path, &file).map_err(|source| Failure::Io {
-        action: "write",
-        path: path.clone(),
-        source,
-    })?;
+    write_private(&path, &file).map_err(Failure::io("write", &path))?;
     let shown = path.display().to_string();
     let mut text = format!("done: {shown}; read its logs before you send it\n");
     for line in &missing {
@@ -67,11 +63,7 @@ fn make(root: &Path, socket: &Path, hides_names: bool) -> Result<Made, Failure> 
     let mut command = Command::new(&program);
     command.arg("--root").arg(root).arg("--support").arg(socket);
     command.args(hides_names.then_some("--hide-names"));
-    let ended = command.output().map_err(|source| Failure::Io {
-        action: "run",
-        path: program,
-        source,
-    })?;
+    let ended = command.output().map_err(Failure::io("run", &program))?;
     let said = String::from_utf8_lossy(&ended.stderr);
     if !ended.status.success() {
         let next = "sudo skcli support    # on a server";

@@ -36,10 +36,10 @@ pub(crate) async fn run(
 async fn set(args: &SetTiebreaker, daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
     let switch_options: HashMap<_, _> = args.options.iter().cloned().collect();
     if switch_options.len() < args.options.len() {
-        return Err(Failure::Usage {
-            what: "--options names a server twice".to_owned(),
-            next: "repeat the command with one file for each server".to_owned(),
-        });
+        return Err(Failure::usage(
+            "--options names a server twice",
+            "repeat the command with one file for each server",
+        ));
     }
     let given = |value: &Option<String>| value.clone().unwrap_or_default();
     let request = SetTiebreakerRequest {

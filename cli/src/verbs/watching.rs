@@ -118,13 +118,13 @@ fn resource_on(
             detail: silent.detail.clone(),
             ..ResourceReply::default()
         }),
-        (None, None) => Err(Failure::Usage {
-            what: format!(
+        (None, None) => Err(Failure::usage(
+            format!(
                 "module {} has no resource {name} on server {server}",
                 reply.module
             ),
-            next: format!("skcli module resources {}", reply.module),
-        }),
+            format!("skcli module resources {}", reply.module),
+        )),
     }
 }
 
@@ -183,9 +183,8 @@ pub(super) fn named(name: &Calling) -> Result<String, Failure> {
 }
 
 pub(super) fn no_module() -> Failure {
-    Failure::Usage {
-        what: "the module name is missing: pass NAME or -m NAME, or set SK_MODULE in a script"
-            .to_owned(),
-        next: "skcli module list".to_owned(),
-    }
+    Failure::usage(
+        "the module name is missing: pass NAME or -m NAME, or set SK_MODULE in a script",
+        "skcli module list",
+    )
 }

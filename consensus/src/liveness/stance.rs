@@ -73,7 +73,7 @@ pub struct Stance {
     pub is_leaving: bool,
     /// The last entry that it has applied.
     pub applied: u64,
-    /// What it has done without its peer. `None` from a witness or an earlier release.
+    /// What it has done without its peer. `None` from a witness.
     pub side: Option<Side>,
     /// Its daemon has been asked to stop.
     pub is_stopping: bool,

@@ -63,7 +63,7 @@ impl Timing {
     pub fn new(lease_ms: u64) -> Self {
         let lease_ns = lease_ms.clamp(Self::LEASE_MS_MIN, Self::LEASE_MS_MAX) * MS;
         // A long lease is for busy machines, so it takes fewer heartbeats. Two must fit into the shortest lease of a module, which the
-        // voters may apply before this server does. Version 0.2 considers a LAN silent after 450 ms.
+        // voters may apply before this server does.
         let heartbeat_max = (lease_ns / 40).clamp(150 * MS, 250 * MS);
         Self {
             lease_ns,

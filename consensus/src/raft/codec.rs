@@ -9,7 +9,7 @@ use store::{Batch, Tree, VALUE_BYTES_MAX};
 use thiserror::Error;
 
 use super::types::Entry;
-use crate::state::{ClusterState, Facts, ThirdVote};
+use crate::state::{ClusterState, Facts};
 
 /// Version of the encoding. History: 1 = first; 2 = a module may ask for shorter leases.
 const VERSION: u8 = 2;
@@ -59,7 +59,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     }
 }
 
-/// The signature follows the entry. Earlier releases ignore trailing bytes.
+/// The signature follows the entry.
 pub(crate) fn encode_entry(entry: &Entry) -> Result<Vec<u8>, postcard::Error> {
     let mut bytes = encode(entry)?;
     if let EntryPayload::Normal(record) = &entry.payload {
@@ -80,29 +80,11 @@ pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
     Ok(entry)
 }
 
-/// Encodes a state in the oldest version that can hold it, so that members of earlier releases can read the snapshot.
-pub(crate) fn encode_without_facts(state: &ClusterState) -> Result<Vec<u8>, postcard::Error> {
-    if state.third_vote != ThirdVote::default() {
-        return postcard::to_extend(
-            &(state, &state.farms, &state.documents, &state.third_vote),
-            vec![VERSION_WITH_THIRD_VOTE],
-        );
-    }
-    if !state.documents.is_empty() {
-        return postcard::to_extend(
-            &(state, &state.farms, &state.documents),
-            vec![VERSION_WITH_DOCUMENTS],
-        );
-    }
-    if !state.farms.were_used {
-        return encode(state);
-    }
-    postcard::to_extend(&(state, &state.farms), vec![VERSION_WITH_FARMS])
-}
-
-/// The facts follow as JSON. Earlier releases ignore trailing bytes.
+/// The facts come last, as JSON.
 pub(crate) fn encode_state(state: &ClusterState) -> io::Result<Vec<u8>> {
-    let mut bytes = encode_without_facts(state).map_err(io::Error::other)?;
+    let parts = (state, &state.farms, &state.documents, &state.third_vote);
+    let mut bytes =
+        postcard::to_extend(&parts, vec![VERSION_WITH_THIRD_VOTE]).map_err(io::Error::other)?;
     serde_json::to_writer(&mut bytes, &state.facts)?;
     Ok(bytes)
 }
@@ -175,14 +157,9 @@ mod tests {
     }
 
     #[test]
-    fn a_state_without_farms_keeps_the_version_of_the_first_release() {
+    fn a_state_of_the_first_release_opens() {
         let state = cluster().state;
-        let bytes = encode_state(&state).unwrap();
-        let facts = Facts::default();
-        assert_eq!(
-            decode::<ClusterState>(&bytes).unwrap(),
-            ClusterState { facts, ..state }
-        );
+        assert_eq!(decode_state(&encode(&state).unwrap()).unwrap(), state);
     }
 
     #[test]
@@ -213,7 +190,7 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/state-5.bin");
         let stored = std::fs::read(path).unwrap();
         assert_eq!(decode_state(&stored).unwrap(), script.state);
-        assert_eq!(encode_without_facts(&script.state).unwrap(), stored);
+        assert!(encode_state(&script.state).unwrap().starts_with(&stored));
     }
 
     #[test]
@@ -273,6 +250,5 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/state-3.bin");
         let stored = std::fs::read(path).unwrap();
         assert_eq!(decode_state(&stored).unwrap(), script.state);
-        assert_eq!(encode_without_facts(&script.state).unwrap(), stored);
     }
 }

@@ -1,7 +1,5 @@
 //! The types for openraft.
 
-use std::fmt;
-
 use bytes::Bytes;
 use openraft::EmptyNode;
 use openraft::impls::leader_id_std;
@@ -41,18 +39,13 @@ pub(crate) fn position_of(log_id: Option<LogId>) -> LogPosition {
 }
 
 /// The content of a log entry. A restricted witness also keeps its signature, which is stored and sent apart from it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize, derive_more::Display)]
+#[display("{_0:?}")]
 pub(crate) struct Record(pub(crate) Proposal, #[serde(skip)] pub(crate) Bytes);
 
 impl Record {
     pub(crate) fn unsigned(proposal: Proposal) -> Record {
         Record(proposal, Bytes::new())
-    }
-}
-
-impl fmt::Display for Record {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
     }
 }
 

@@ -190,10 +190,16 @@ impl ClusterState {
             .collect()
     }
 
-    fn is_down(&self, server: ServerId) -> bool {
+    /// Whether `server` is a member that is not declared down.
+    #[must_use]
+    pub fn is_up(&self, server: ServerId) -> bool {
         self.members
             .get(&server)
-            .is_none_or(|member| member.is_down)
+            .is_some_and(|member| !member.is_down)
+    }
+
+    fn is_down(&self, server: ServerId) -> bool {
+        !self.is_up(server)
     }
 
     fn member(&self, server: ServerId) -> Result<&Member, Rejection> {

@@ -29,7 +29,7 @@ pub struct Farms {
     pub records: BTreeMap<ModuleName, FarmRecord>,
     /// Servers that take no new clients of any farm.
     pub drained: BTreeSet<ServerId>,
-    /// Such a module was installed at some time, so log and events hold entries that the first release cannot read.
+    /// A farm was installed once. Nothing reads it, but it is part of the stored format.
     pub were_used: bool,
 }
 

@@ -3,7 +3,7 @@
 use super::overview::live;
 use crate::app::Routes;
 use crate::change::Change;
-use crate::daemon::{CHANGE_DEADLINE, answer, answer_within};
+use crate::daemon::answer;
 use crate::extract::{JsonBody, flag};
 use crate::gate::JOIN_TOKEN_VALID_MAX_S;
 use crate::outcome::{Done, Outcome, option, skcli};
@@ -124,13 +124,13 @@ async fn set_member(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.cluster().set(request)).await?;
     let command = [
         vec!["cluster", "set", &member],
         option("--name", &body.name),
         option("--address", &addresses),
     ];
-    Ok(Outcome::new(reply, change.is_dry_run, &command.concat()))
+    let mut client = change.app.daemon.cluster();
+    change.outcome(&command.concat(), client.set(request)).await
 }
 
 /// Removes a member that is permanently lost
@@ -148,10 +148,10 @@ async fn remove_member(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.cluster().remove(request)).await?;
     let mut command = vec!["cluster", "remove", &member];
     command.extend(accept_loss.then_some("--accept-loss"));
-    Ok(Outcome::new(reply, change.is_dry_run, &command))
+    let mut client = change.app.daemon.cluster();
+    change.outcome(&command, client.remove(request)).await
 }
 
 #[derive(Default, Deserialize, ToSchema)]
@@ -175,8 +175,8 @@ async fn drain(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.farm().drain(request)).await?;
     let mut command = vec!["node", "drain", &member];
     command.extend(undo.then_some("--undo"));
-    Ok(Outcome::new(reply, change.is_dry_run, &command))
+    let mut client = change.app.daemon.farm();
+    change.outcome(&command, client.drain(request)).await
 }

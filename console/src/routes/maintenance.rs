@@ -51,13 +51,12 @@ impl MaintenanceOptions {
         })
     }
 
-    fn outcome(
+    async fn outcome(
         &self,
-        reply: api::v1::ChangeReply,
         change: &Change,
-        noun: &str,
-        name: &str,
-    ) -> Outcome {
+        [noun, name]: [&str; 2],
+        call: impl Future<Output = Result<tonic::Response<api::v1::ChangeReply>, tonic::Status>> + Send,
+    ) -> Result<Outcome, Problem> {
         let duration = seconds(self.duration_s);
         let words = vec![
             noun,
@@ -65,16 +64,12 @@ impl MaintenanceOptions {
             if self.on { "on" } else { "off" },
             name,
         ];
-        Outcome::new(
-            reply,
-            change.is_dry_run,
-            &[
-                words,
-                option("--reason", &self.reason),
-                option("--for", &duration),
-            ]
-            .concat(),
-        )
+        let command = [
+            words,
+            option("--reason", &self.reason),
+            option("--for", &duration),
+        ];
+        change.outcome(&command.concat(), call).await
     }
 }
 
@@ -98,16 +93,9 @@ async fn module_maintenance(
     JsonBody(options): JsonBody<MaintenanceOptions>,
 ) -> Result<Outcome, Problem> {
     change.check_epoch(&module)?;
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change
-            .app
-            .daemon
-            .maintenance()
-            .set_module(options.request(&change, &module)),
-    )
-    .await?;
-    Ok(options.outcome(reply, &change, "module", &module))
+    let mut client = change.app.daemon.maintenance();
+    let call = client.set_module(options.request(&change, &module));
+    options.outcome(&change, ["module", &module], call).await
 }
 
 /// Takes a server out of service, or returns it
@@ -117,16 +105,9 @@ async fn server_maintenance(
     Path(member): Path<String>,
     JsonBody(options): JsonBody<MaintenanceOptions>,
 ) -> Result<Outcome, Problem> {
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change
-            .app
-            .daemon
-            .maintenance()
-            .set_server(options.request(&change, &member)),
-    )
-    .await?;
-    Ok(options.outcome(reply, &change, "node", &member))
+    let mut client = change.app.daemon.maintenance();
+    let call = client.set_server(options.request(&change, &member));
+    options.outcome(&change, ["node", &member], call).await
 }
 
 #[derive(Deserialize, ToSchema, Default)]
@@ -151,17 +132,13 @@ async fn adopt(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change.app.daemon.maintenance().adopt(request),
-    )
-    .await?;
     let words = [
         vec!["module", "adopt", &module],
         option("--server", &options.server),
         flag("--accept-differences", options.accept_differences),
     ];
-    Ok(Outcome::new(reply, change.is_dry_run, &words.concat()))
+    let mut client = change.app.daemon.maintenance();
+    change.outcome(&words.concat(), client.adopt(request)).await
 }
 
 #[derive(Deserialize, ToSchema, Default)]
@@ -195,7 +172,6 @@ async fn backup(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer(change.app.daemon.maintenance().backup(request)).await?;
     let timeout = seconds(options.timeout_s);
     let words = [
         vec!["module", "backup", &module],
@@ -205,10 +181,14 @@ async fn backup(
         flag("--", !options.command.is_empty()),
         options.command.iter().map(String::as_str).collect(),
     ];
+    let reply = answer(change.app.daemon.maintenance().backup(request)).await?;
     Ok(Outcome::new(reply, change.is_dry_run, &words.concat()))
 }
 
-fn module_request(change: &Change, module: &str) -> Result<tonic::Request<ModuleRequest>, Problem> {
+pub(super) fn module_request(
+    change: &Change,
+    module: &str,
+) -> Result<tonic::Request<ModuleRequest>, Problem> {
     change.check_epoch(module)?;
     Ok(change.person.request(ModuleRequest {
         module: module.to_owned(),
@@ -238,37 +218,19 @@ async fn show_backup(
 /// Starts the scheduled backup command now
 #[utoipa::path(post, path = "/api/v1/modules/{module}/backup/run", security(("bearer" = ["Maintenance/RunBackup"])))]
 async fn run_backup(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
-    let reply = answer(
-        change
-            .app
-            .daemon
-            .maintenance()
-            .run_backup(module_request(&change, &module)?),
-    )
-    .await?;
-    Ok(Outcome::new(
-        reply,
-        change.is_dry_run,
-        &["module", "backup", &module],
-    ))
+    let request = module_request(&change, &module)?;
+    let reply = answer(change.app.daemon.maintenance().run_backup(request)).await?;
+    let command = ["module", "backup", &module];
+    Ok(Outcome::new(reply, change.is_dry_run, &command))
 }
 
 /// Cancels the running backup, or dismisses a failed one
 #[utoipa::path(post, path = "/api/v1/modules/{module}/backup/cancel", security(("bearer" = ["Maintenance/CancelBackup"])))]
 async fn cancel_backup(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
-    let reply = answer(
-        change
-            .app
-            .daemon
-            .maintenance()
-            .cancel_backup(module_request(&change, &module)?),
-    )
-    .await?;
-    Ok(Outcome::new(
-        reply,
-        change.is_dry_run,
-        &["module", "backup", &module, "--cancel"],
-    ))
+    let request = module_request(&change, &module)?;
+    let command = ["module", "backup", &module, "--cancel"];
+    let reply = answer(change.app.daemon.maintenance().cancel_backup(request)).await?;
+    Ok(Outcome::new(reply, change.is_dry_run, &command))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -256,14 +256,12 @@ async fn checkers(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change.app.daemon.module().switch_checkers(request),
-    )
-    .await?;
     let switch = if on { "on" } else { "off" };
     let command = ["module", "checkers", switch, &module];
-    Ok(Outcome::new(reply, change.is_dry_run, &command))
+    let mut client = change.app.daemon.module();
+    change
+        .outcome(&command, client.switch_checkers(request))
+        .await
 }
 
 /// Permanently removes diverged files
@@ -280,11 +278,6 @@ async fn discard(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change.app.daemon.module().discard_diverged(request),
-    )
-    .await?;
     let id = id.to_string();
     let command = [
         "module",
@@ -295,5 +288,8 @@ async fn discard(
         "--server",
         &server,
     ];
-    Ok(Outcome::new(reply, change.is_dry_run, &command))
+    let mut client = change.app.daemon.module();
+    change
+        .outcome(&command, client.discard_diverged(request))
+        .await
 }

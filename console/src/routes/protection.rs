@@ -98,15 +98,9 @@ async fn protect(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     };
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change
-            .app
-            .daemon
-            .protection()
-            .protect(change.person.request(request.clone())),
-    )
-    .await?;
+    let mut client = change.app.daemon.protection();
+    let call = client.protect(change.person.request(request.clone()));
+    let reply = answer_within(CHANGE_DEADLINE, call).await?;
     let mut outcome = Outcome::new(
         reply.change.unwrap_or_default(),
         change.is_dry_run,
@@ -128,45 +122,20 @@ async fn unprotect(change: Change, Path(module): Path<String>) -> Result<Outcome
         dry_run: change.is_dry_run,
         author: change.person.author(),
     };
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change
-            .app
-            .daemon
-            .protection()
-            .unprotect(change.person.request(request)),
-    )
-    .await?;
-    Ok(Outcome::new(
-        reply,
-        change.is_dry_run,
-        &["unprotect", &module],
-    ))
+    let request = change.person.request(request);
+    let mut client = change.app.daemon.protection();
+    change
+        .outcome(&["unprotect", &module], client.unprotect(request))
+        .await
 }
 
 /// Cancels the switchover of a virtual machine whose memory is still being transferred
 #[utoipa::path(post, path = "/api/v1/modules/{module}/cancel-move", security(("bearer" = ["Protection/CancelMove"])))]
 async fn cancel_move(change: Change, Path(module): Path<String>) -> Result<Outcome, Problem> {
-    change.check_epoch(&module)?;
-    let request = api::v1::ModuleRequest {
-        module: module.clone(),
-        dry_run: change.is_dry_run,
-        author: change.person.author(),
-        ..Default::default()
-    };
-    let reply = answer(
-        change
-            .app
-            .daemon
-            .protection()
-            .cancel_move(change.person.request(request)),
-    )
-    .await?;
-    Ok(Outcome::new(
-        reply,
-        change.is_dry_run,
-        &["module", "switchover", &module, "--cancel"],
-    ))
+    let request = super::maintenance::module_request(&change, &module)?;
+    let command = ["module", "switchover", &module, "--cancel"];
+    let reply = answer(change.app.daemon.protection().cancel_move(request)).await?;
+    Ok(Outcome::new(reply, change.is_dry_run, &command))
 }
 
 #[derive(Default, Deserialize, ToSchema)]
@@ -194,25 +163,17 @@ async fn match_servers(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     };
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change
-            .app
-            .daemon
-            .protection()
-            .match_servers(change.person.request(request)),
-    )
-    .await?;
-    Ok(Outcome::new(
-        reply,
-        change.is_dry_run,
-        &[
-            vec!["module", "match", &module],
-            option("--from", &options.from),
-            file_options(&options.files),
-        ]
-        .concat(),
-    ))
+    let request = change.person.request(request);
+    let command = [
+        vec!["module", "match", &module],
+        option("--from", &options.from),
+        file_options(&options.files),
+    ]
+    .concat();
+    let mut client = change.app.daemon.protection();
+    change
+        .outcome(&command, client.match_servers(request))
+        .await
 }
 
 fn file_options(files: &[String]) -> Vec<&str> {
@@ -324,15 +285,6 @@ async fn add_paths(
         dry_run: change.is_dry_run,
         author: change.person.author(),
     };
-    let reply = answer_within(
-        CHANGE_DEADLINE,
-        change
-            .app
-            .daemon
-            .protection()
-            .add_paths(change.person.request(request.clone())),
-    )
-    .await?;
     let mut command = vec!["module", "add", &request.module];
     for (name, paths) in [
         ("--dir", &request.directories),
@@ -342,5 +294,7 @@ async fn add_paths(
         command.extend(paths.iter().flat_map(|it| option(name, it)));
     }
     command.extend(logins.then_some("--logins"));
-    Ok(Outcome::new(reply, change.is_dry_run, &command))
+    let mut client = change.app.daemon.protection();
+    let call = client.add_paths(change.person.request(request.clone()));
+    change.outcome(&command, call).await
 }

@@ -152,11 +152,11 @@ async fn seize(change: Change, JsonBody(body): JsonBody<Seizure>) -> Result<Outc
         dry_run: change.is_dry_run,
         author: change.person.author(),
     });
-    let reply = answer_within(CHANGE_DEADLINE, change.app.daemon.cluster().seize(request)).await?;
     let reason = match body.reason.as_str() {
         "" => "TEXT",
         reason => reason,
     };
     let command = ["cluster", "takeover", "--reason", reason];
-    Ok(Outcome::new(reply, change.is_dry_run, &command))
+    let mut client = change.app.daemon.cluster();
+    change.outcome(&command, client.seize(request)).await
 }

@@ -168,10 +168,7 @@ impl Configuration {
         if root.name != "safe" {
             let found = root.written.clone();
             let expected = "safe";
-            return Err(ConfigError {
-                at: root.at,
-                problem: Problem::Root { found, expected },
-            });
+            return Err(Problem::Root { found, expected }.at(root.at));
         }
         let mut reading = Reading::new(document.notices.clone());
         reading.names.kept.clone_from(kept);

@@ -79,6 +79,11 @@ impl fmt::Display for ConfigErrors {
 impl std::error::Error for ConfigErrors {}
 
 impl Problem {
+    /// The mistake of having this problem at that place.
+    pub(crate) fn at(self, at: Position) -> ConfigError {
+        ConfigError { at, problem: self }
+    }
+
     /// The words that may stand there, where they are a closed list.
     #[must_use]
     pub fn allowed(&self) -> &[&'static str] {

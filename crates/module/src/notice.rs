@@ -2,23 +2,13 @@
 
 use crate::position::Position;
 use serde::Serialize;
-use std::fmt;
 
 /// A remark of `module check` on a configuration that is accepted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, derive_more::Display)]
+#[display("line {}, column {}: {text}", at.line, at.column)]
 pub struct Notice {
     /// Where it stands.
     pub at: Position,
     /// Names a word without the expected effect, and the reason.
     pub text: String,
-}
-
-impl fmt::Display for Notice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "line {}, column {}: {}",
-            self.at.line, self.at.column, self.text
-        )
-    }
 }

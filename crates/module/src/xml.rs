@@ -43,10 +43,7 @@ pub(crate) fn too_large() -> Problem {
 pub(crate) fn parse(text: &str) -> Result<Document, ConfigError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let lines = Lines::of(text);
-    let fail = |offset: usize, problem| ConfigError {
-        at: lines.position(offset),
-        problem,
-    };
+    let fail = |offset: usize, problem: Problem| problem.at(lines.position(offset));
     if text.len() > XML_BYTES_MAX {
         return Err(fail(0, too_large()));
     }

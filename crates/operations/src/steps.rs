@@ -163,9 +163,12 @@ impl<S: Site> Runner<S> {
 
     /// The ports of the application that it does not open again on `server`.
     async fn closed_ports(&self, server: ServerId) -> Result<Option<String>, Refusal> {
-        let has_processes =
-            |known: &Application| !known.units.is_empty() || known.compose.is_some();
-        let Some(application) = self.memory.application.clone().filter(has_processes) else {
+        let Some(application) = self
+            .memory
+            .application
+            .clone()
+            .filter(Application::has_processes)
+        else {
             return Ok(None);
         };
         let closed = self.site.run(server, AwaitStart(application)).await?;

@@ -74,6 +74,11 @@ pub enum Reach {
 }
 
 impl Application {
+    /// Whether it runs as processes of this server, whose ports can be seen.
+    pub fn has_processes(&self) -> bool {
+        !self.units.is_empty() || self.compose.is_some()
+    }
+
     /// How each port can be reached once the server has the virtual IP `address`.
     pub fn ports(&self, address: Option<IpAddr>) -> BTreeMap<u16, Reach> {
         let reach = |port| {

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::coverage::{Addition, Coverage, is_common_directory};
 use crate::packages::Manager;
 use crate::packages::manifest::{Programs, Settings};
-use crate::{Result, files, paths, tree};
+use crate::{Result, paths, tree};
 
 /// A group with more entries counts as different without being read further.
 const ENTRIES_MAX: u64 = 10_000;
@@ -132,7 +132,7 @@ impl Search {
                         || has_settings && self.settings.is_pristine(&path)
                 };
                 ((kind.is_dir() || kind.is_file() && !is_packaged())
-                    && (!files::is_clutter(&path) || tree::name(&path).ends_with(".log")))
+                    && (!crate::paths::is_clutter(&path) || tree::name(&path).ends_with(".log")))
                 .then_some((path, kind.is_dir()))
             })
     }

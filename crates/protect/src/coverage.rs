@@ -9,6 +9,7 @@ use module::{Configuration, Matching};
 use serde::{Deserialize, Serialize};
 
 use crate::discovery::is_shared;
+use crate::paths::is_transient;
 use crate::{files, paths, tree};
 
 /// A file that is removed sooner is temporary.
@@ -85,20 +86,6 @@ pub fn is_of_server(path: &Path) -> bool {
                 })
             })
         })
-}
-
-/// Whether the loss of `path` matters to no application.
-pub fn is_transient(path: &Path) -> bool {
-    let name = tree::name(path);
-    is_volatile(path)
-        || path.starts_with("/var/log")
-        || path
-            .ancestors()
-            .any(|it| !it.ends_with(".git") && files::is_clutter(it))
-        || name.starts_with('.')
-            && ["_history", "hst", "hsts", ".rnd", ".viminfo"]
-                .iter()
-                .any(|it| name.ends_with(it))
 }
 
 /// Whether the entries of this directory belong to different programs or people.

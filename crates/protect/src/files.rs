@@ -30,8 +30,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Accounts, Index, Names};
 use crate::error::{Error, Result};
+use crate::paths::is_clutter;
 use crate::task::Task;
-use crate::{guard, paths, tree};
+use crate::{paths, tree};
 pub use content::{ListContent, Listing};
 pub(crate) use decision::is_mass_removal;
 pub use decision::{Choice, Comparison, Damage, Held, Party};
@@ -84,18 +85,6 @@ impl HardLinks {
             }
         }
     }
-}
-
-/// Leftovers of editors, package managers and interpreters.
-pub(crate) fn is_clutter(path: &Path) -> bool {
-    let name = tree::name(path);
-    [guard::FILE_NAME, "__pycache__", ".git"].contains(&name)
-        || ["~", ".swp", ".rpmnew", ".rpmsave", ".pid", ".log"]
-            .iter()
-            .any(|it| name.ends_with(it))
-        || [".dpkg-", ".ucf-", ".sidekick-"]
-            .iter()
-            .any(|it| name.contains(it))
 }
 
 /// Finishes an interrupted transaction of `module`, so that a reader sees no half of a set.

@@ -47,6 +47,32 @@ pub(crate) fn is_in_scratch_directory(path: &Path) -> bool {
     })
 }
 
+/// Whether the loss of `path` matters to no application, so that it is not even reported. Such a path is expendable or a leftover.
+pub fn is_transient(path: &Path) -> bool {
+    let name = crate::tree::name(path);
+    crate::coverage::is_volatile(path)
+        || path.starts_with("/var/log")
+        || path
+            .ancestors()
+            .any(|above| !above.ends_with(".git") && is_clutter(above))
+        || name.starts_with('.')
+            && ["_history", "hst", "hsts", ".rnd", ".viminfo"]
+                .iter()
+                .any(|suffix| name.ends_with(suffix))
+}
+
+/// Leftovers of editors, package managers and interpreters.
+pub(crate) fn is_clutter(path: &Path) -> bool {
+    let name = crate::tree::name(path);
+    [crate::guard::FILE_NAME, "__pycache__", ".git"].contains(&name)
+        || ["~", ".swp", ".rpmnew", ".rpmsave", ".pid", ".log"]
+            .iter()
+            .any(|suffix| name.ends_with(suffix))
+        || [".dpkg-", ".ucf-", ".sidekick-"]
+            .iter()
+            .any(|mark| name.contains(mark))
+}
+
 /// A word elsewhere in a name proves nothing: `check-out-17.pdf` and `run.csv` are data.
 fn is_scratch_file(name: &str) -> bool {
     const KINDS: [&str; 5] = ["cache", "lock", "log", "pid", "tmp"];

@@ -9,7 +9,8 @@ use std::time::SystemTime;
 
 use mountinfo::Mount;
 
-use crate::coverage::{Addition, Coverage, LASTING, is_of_server, is_transient};
+use crate::coverage::{Addition, Coverage, LASTING, is_of_server};
+use crate::paths::is_transient;
 use crate::{paths, tree};
 
 /// The search runs several times a minute. It reads the upper levels first, so that a large tree hides no other one.

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use fanotify::FileHandle;
 use mountinfo::Mount;
-use protect::coverage::{is_of_server, is_transient};
+use protect::coverage::is_of_server;
+use protect::paths::is_transient;
 use protect::paths::{is_local_disk, is_on_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 

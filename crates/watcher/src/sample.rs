@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use mountinfo::Mount;
-use protect::coverage::{is_of_server, is_transient};
+use protect::coverage::is_of_server;
 use protect::paths::is_on_local_disk;
+use protect::paths::is_transient;
 use rustix::fs::OFlags;
 
 use crate::disks::{open, regular_file};

@@ -44,11 +44,7 @@ impl Manifest {
             root: root.as_fd(),
             border: border.as_ref(),
         };
-        Manifest::of(tree).map_err(|errno| OpenError::Io {
-            action: "read",
-            path: config.directory.clone(),
-            source: errno.into(),
-        })
+        Manifest::of(tree).map_err(OpenError::io("read", &config.directory))
     }
 
     fn of(tree: ReplicatedTree<'_>) -> Result<Manifest, Errno> {
@@ -156,16 +152,9 @@ impl Copy {
     pub fn adopt(config: &CopyConfig, is_unchanged: bool) -> Result<(), OpenError> {
         let root = open_root(&canonical(&config.directory)?)?;
         let synced = super::aside::content::open_to_read(&root).and_then(rustix::fs::syncfs);
-        synced.map_err(|errno| OpenError::Io {
-            action: "sync",
-            path: config.directory.clone(),
-            source: errno.into(),
-        })?;
-        crate::journal::Journal::discard(&config.state_dir).map_err(|source| OpenError::Io {
-            action: "remove the journal in",
-            path: config.state_dir.clone(),
-            source,
-        })?;
+        synced.map_err(OpenError::io("sync", &config.directory))?;
+        crate::journal::Journal::discard(&config.state_dir)
+            .map_err(OpenError::io("remove the journal in", &config.state_dir))?;
         Custody::renew(&config.state_dir)?;
         Custody::record_change_by_hand(&config.state_dir)?;
         CopyIdentity::replace(root.as_fd(), &config.state_dir)?;

@@ -25,11 +25,8 @@ pub(super) fn detach_dead_mounts(config: &CopyConfig) -> Result<(), OpenError> {
             return Err(OpenError::AlreadyMounted(directory.to_owned()));
         }
         note_dead_mount(config);
-        mount_table::detach(directory).map_err(|source| OpenError::Io {
-            action: "detach the dead mount on",
-            path: directory.to_owned(),
-            source,
-        })?;
+        mount_table::detach(directory)
+            .map_err(OpenError::io("detach the dead mount on", directory))?;
         tracing::info!(directory = %directory.display(), "detached the mount of a daemon that is gone");
     }
     Ok(())

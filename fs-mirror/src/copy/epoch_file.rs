@@ -1,6 +1,5 @@
 //! The copy's epoch on disk.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::copy::sealed::{self, SealedError};
@@ -24,31 +23,15 @@ pub enum EpochError {
     #[error("epoch file {0} is damaged; restore it or remove the copy and synchronise it again")]
     Damaged(PathBuf),
     /// Reading or writing failed.
-    #[error("{action} {path}")]
-    Io {
-        /// What failed.
-        action: &'static str,
-        /// On which path.
-        path: PathBuf,
-        /// Why.
-        #[source]
-        source: io::Error,
-    },
+    #[error(transparent)]
+    Io(SealedError),
 }
 
 impl From<SealedError> for EpochError {
     fn from(error: SealedError) -> EpochError {
         match error {
             SealedError::Damaged(path) => EpochError::Damaged(path),
-            SealedError::Io {
-                action,
-                path,
-                source,
-            } => EpochError::Io {
-                action,
-                path,
-                source,
-            },
+            SealedError::Io { .. } => EpochError::Io(error),
         }
     }
 }

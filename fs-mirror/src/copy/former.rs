@@ -1,7 +1,6 @@
 //! What a directory was when its module was uninstalled. The cluster forgets which copy is newer then, so the directory keeps that, in an
 //! extended attribute of its root, until a module replicates it again.
 
-use std::fmt;
 use std::os::fd::BorrowedFd;
 
 use rustix::fs::{Mode, OFlags, XattrFlags, fsetxattr, fsync, getxattr, openat, removexattr};
@@ -15,7 +14,8 @@ const ATTRIBUTE: &str = "trusted.sidekick.former";
 const VALUE_BYTES_MAX: usize = 64;
 
 /// The last that a server knew of its copy.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, derive_more::Display)]
+#[display("{epoch} {}", was.word())]
 pub struct FormerCopy {
     /// The epoch of that knowledge. Epochs of a cluster go on growing when a module is installed again.
     pub epoch: Epoch,
@@ -41,12 +41,6 @@ impl Freshness {
             Freshness::Equal => "equal",
             Freshness::Newer => "newer",
         }
-    }
-}
-
-impl fmt::Display for FormerCopy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.epoch.0, self.was.word())
     }
 }
 

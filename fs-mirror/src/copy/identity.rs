@@ -123,11 +123,10 @@ impl CopyIdentity {
         was_used: bool,
     ) -> Result<Result<(), NotThisCopy>, SealedError> {
         let known = CopyIdentity::read(state_dir)?;
-        let seen = look(root).map_err(|errno| SealedError::Io {
-            action: "inspect the replicated directory for",
-            path: state_dir.to_owned(),
-            source: errno.into(),
-        })?;
+        let seen = look(root).map_err(SealedError::io(
+            "inspect the replicated directory for",
+            state_dir,
+        ))?;
         match judge(known.as_ref(), &seen, was_used) {
             DirectoryRelation::Same => Ok(Ok(())),
             DirectoryRelation::Adopted => CopyIdentity::adopt(root, state_dir, &seen).map(Ok),
@@ -145,11 +144,10 @@ impl CopyIdentity {
         was_used: bool,
     ) -> Result<Option<NotThisCopy>, SealedError> {
         let known = CopyIdentity::read(state_dir)?;
-        let seen = look(root).map_err(|errno| SealedError::Io {
-            action: "inspect the replicated directory for",
-            path: state_dir.to_owned(),
-            source: errno.into(),
-        })?;
+        let seen = look(root).map_err(SealedError::io(
+            "inspect the replicated directory for",
+            state_dir,
+        ))?;
         let is_another = judge(known.as_ref(), &seen, was_used) == DirectoryRelation::Another;
         Ok(is_another.then_some(NotThisCopy {
             is_empty: seen.is_empty,
@@ -159,11 +157,10 @@ impl CopyIdentity {
 
     /// Makes the directory the copy from now on, whatever it was before.
     pub(super) fn replace(root: BorrowedFd<'_>, state_dir: &Path) -> Result<(), SealedError> {
-        let seen = look(root).map_err(|errno| SealedError::Io {
-            action: "inspect the replicated directory for",
-            path: state_dir.to_owned(),
-            source: errno.into(),
-        })?;
+        let seen = look(root).map_err(SealedError::io(
+            "inspect the replicated directory for",
+            state_dir,
+        ))?;
         CopyIdentity::adopt(root, state_dir, &seen)
     }
 
@@ -179,11 +176,10 @@ impl CopyIdentity {
             Err(Errno::OPNOTSUPP | Errno::PERM | Errno::ACCESS) => Ok(()),
             outcome => outcome,
         };
-        marked.map_err(|errno| SealedError::Io {
-            action: "mark the replicated directory for",
-            path: state_dir.to_owned(),
-            source: errno.into(),
-        })?;
+        marked.map_err(SealedError::io(
+            "mark the replicated directory for",
+            state_dir,
+        ))?;
         let Seen { place, .. } = *seen;
         sealed::replace(
             state_dir,

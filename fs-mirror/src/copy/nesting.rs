@@ -124,11 +124,8 @@ impl Copy {
             outer: outer.clone(),
             mount_point: mount_point(&config.run_dir, &directory),
         };
-        let failed = |action, path: &Path, source| OpenError::Io {
-            action,
-            path: path.to_owned(),
-            source,
-        };
+        let failed =
+            |action, path: &Path, source: std::io::Error| OpenError::io(action, path)(source);
         // A daemon that was killed has left its mount there.
         crate::mount::uncover(&nested.mount_point)
             .and_then(|()| {

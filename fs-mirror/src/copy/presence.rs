@@ -46,11 +46,7 @@ impl Copy {
                 return Err(another_directory(found, directory, self.module.clone()));
             }
         }
-        let unreadable = |errno: Errno| OpenError::Io {
-            action: "read",
-            path: self.directory.clone(),
-            source: errno.into(),
-        };
+        let unreadable = |errno: Errno| OpenError::io("read", &self.directory)(errno);
         let mut presence = Presence {
             has_files: any(tree, is_file).map_err(unreadable)?,
             is_modified: None,

@@ -28,6 +28,20 @@ pub enum SealedError {
     },
 }
 
+impl SealedError {
+    /// For `map_err`.
+    pub(super) fn io<E: Into<io::Error>>(
+        action: &'static str,
+        path: impl AsRef<Path>,
+    ) -> impl Fn(E) -> SealedError {
+        move |error| SealedError::Io {
+            action,
+            path: path.as_ref().to_owned(),
+            source: error.into(),
+        }
+    }
+}
+
 /// The content of `name` in `directory`; `None` when there is no such file.
 pub(super) fn read(
     directory: &Path,
@@ -37,7 +51,7 @@ pub(super) fn read(
     let path = directory.join(name);
     let sealed = StateFile::new(&path)
         .read()
-        .map_err(failed("read", &path))?;
+        .map_err(SealedError::io("read", &path))?;
     let content = sealed.map(|bytes| unseal(&bytes, magic).map(<[u8]>::to_vec));
     content
         .map(|it| it.ok_or(SealedError::Damaged(path)))
@@ -53,16 +67,7 @@ pub(super) fn replace(
 ) -> Result<(), SealedError> {
     let file = StateFile::new(directory.join(name));
     file.write(seal(magic, content))
-        .map_err(failed("write", file.path()))
-}
-
-fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SealedError {
-    let path = path.to_owned();
-    move |source| SealedError::Io {
-        action,
-        path,
-        source,
-    }
+        .map_err(SealedError::io("write", file.path()))
 }
 
 fn seal(magic: &[u8; MAGIC_BYTES], content: &[u8]) -> Vec<u8> {

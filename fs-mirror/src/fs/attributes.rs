@@ -41,7 +41,7 @@ pub struct SetAttributes {
 }
 
 /// `None` leaves a time alone.
-pub(super) fn timespec(change: Option<TimeChange>) -> Timespec {
+pub(crate) fn timespec(change: Option<TimeChange>) -> Timespec {
     match change {
         None => Timespec {
             tv_sec: 0,

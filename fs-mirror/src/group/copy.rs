@@ -203,11 +203,9 @@ impl CopyGroup {
 }
 
 fn duplicate((directory, root): &(PathBuf, OwnedFd)) -> Result<(PathBuf, OwnedFd), OpenError> {
-    let root = root.try_clone().map_err(|source| OpenError::Io {
-        action: "open",
-        path: directory.clone(),
-        source,
-    })?;
+    let root = root
+        .try_clone()
+        .map_err(OpenError::io("open", &directory))?;
     Ok((directory.clone(), root))
 }
 
@@ -215,9 +213,5 @@ fn duplicate((directory, root): &(PathBuf, OwnedFd)) -> Result<(PathBuf, OwnedFd
 fn sync_name(state_dir: &Path) -> Result<(), OpenError> {
     let path = state_dir.join("..");
     let synced = File::open(&path).and_then(|parent| parent.sync_all());
-    synced.map_err(|source| OpenError::Io {
-        action: "sync",
-        path,
-        source,
-    })
+    synced.map_err(OpenError::io("sync", &path))
 }

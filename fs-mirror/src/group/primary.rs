@@ -27,27 +27,7 @@ pub struct PrimaryGroup {
 
 impl PrimaryGroup {
     /// Mounts every directory, or none; see [`Primary::start`]. `events` gets `Resynced` when the last directory of a session is, and
-    /// every other event from each directory.
-    pub fn start(
-        copies: &CopyGroup,
-        epoch: Epoch,
-        counts_peer: bool,
-        gate: Arc<Gate>,
-        events: PrimaryEventSink,
-        options: PrimaryOptions,
-    ) -> Result<PrimaryGroup, PrimaryStartError> {
-        PrimaryGroup::start_on(
-            Vec::new(),
-            copies,
-            epoch,
-            counts_peer,
-            gate,
-            events,
-            options,
-        )
-    }
-
-    /// The same, on the mounts of [`crate::SecondaryGroup::retain_mounts`] if there are any.
+    /// every other event from each directory. `retained` has the mounts of [`crate::SecondaryGroup::retain_mounts`], if any.
     pub fn start_on(
         retained: Vec<RetainedMount>,
         copies: &CopyGroup,

@@ -85,7 +85,8 @@ fn a_session_that_lacks_a_directory_ends() {
     let sink = Box::new(move |event| drop(told.send(event)));
     let (gate, options) = (Arc::new(Gate::open_forever()), PrimaryOptions::default());
     let copies = open(ours.path()).unwrap();
-    let primary = PrimaryGroup::start(&copies, Epoch(1), false, gate, sink, options).unwrap();
+    let primary =
+        PrimaryGroup::start_on(Vec::new(), &copies, Epoch(1), false, gate, sink, options).unwrap();
     let copies = open(theirs.path()).unwrap().copies[..1].to_vec();
     let secondary = SecondaryGroup::start(
         &CopyGroup {

@@ -110,11 +110,10 @@ pub(crate) fn open_below_cover(
     copy::note_dead_mount(config);
     match open_below(&directory, watch) {
         Ok(root) => Ok(Some((directory, root))),
-        Err(source) => Err(OpenError::Io {
-            action: "open the directory below the cover on",
-            path: directory,
-            source,
-        }),
+        Err(source) => Err(OpenError::io(
+            "open the directory below the cover on",
+            directory,
+        )(source)),
     }
 }
 

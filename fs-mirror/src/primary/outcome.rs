@@ -85,10 +85,12 @@ impl RecordError {
     /// True when the disk of the epoch failed, as against one that is full.
     pub fn is_disk_failure(&self) -> bool {
         match self {
-            RecordError::Epoch(EpochError::Io { source, .. }) => {
+            RecordError::Epoch(EpochError::Io(crate::copy::SealedError::Io { source, .. })) => {
                 Errno::from_io_error(source).is_some_and(is_disk_failure)
             }
-            RecordError::Epoch(EpochError::Stale { .. } | EpochError::Damaged(_))
+            RecordError::Epoch(
+                EpochError::Stale { .. } | EpochError::Damaged(_) | EpochError::Io(_),
+            )
             | RecordError::Stale(_) => false,
         }
     }

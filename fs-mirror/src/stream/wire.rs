@@ -195,7 +195,7 @@ pub enum Message<'a> {
     HelloReply(HelloReply),
     /// Keeps an idle link from looking dead.
     Ping,
-    /// The same from the secondary. Earlier releases also send it in response to `Ping`.
+    /// The same from the secondary.
     Pong,
     /// Secondary to primary: these changes are applied, or received where the record allows that. A `Sync`, a `Barrier`
     /// and the frames of a comparison are acknowledged only when they are applied.

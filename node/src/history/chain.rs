@@ -39,7 +39,10 @@ impl Series {
                 .ok()
         };
         let mut files = Vec::new();
-        for entry in unless_gone(fs::read_dir(directory))?.into_iter().flatten() {
+        for entry in store::unless_missing(fs::read_dir(directory))?
+            .into_iter()
+            .flatten()
+        {
             files.extend(entry?.file_name().to_str().and_then(number));
         }
         files.sort_unstable();
@@ -61,7 +64,7 @@ impl Series {
             .filter(|first| *first <= before)
         {
             let path = self.path(directory, first);
-            let content = unless_gone(fs::read(&path))?.unwrap_or_default();
+            let content = store::unless_missing(fs::read(&path))?.unwrap_or_default();
             for (index, bytes) in whole_lines(&content).into_iter().enumerate().rev() {
                 let line = serde_json::from_slice::<Line>(bytes).ok();
                 if line.is_none()
@@ -196,11 +199,4 @@ fn whole_lines(content: &[u8]) -> Vec<&[u8]> {
 
 fn hash(line: &[u8]) -> String {
     hex::encode(digest(&SHA256, line))
-}
-
-fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }

@@ -59,12 +59,7 @@ pub(super) async fn record(
     author: &str,
     witness: ServerId,
 ) -> Result<(), Refusal> {
-    let editor = Editor {
-        member,
-        what,
-        author,
-        module: None,
-    };
+    let editor = Editor::new(member, what, author);
     let text = "the new witness is restricted: it can only vote".to_owned();
     let note = Some(Note::new("witness_restricted", &[], text));
     let set = |all: &mut Maintenance| all.restricted_witness = Some(witness);

@@ -54,13 +54,13 @@ impl Secrets {
                 _ => true,
             };
             if !to.is_none_or(fits) {
-                return Err(Failure::Usage {
-                    what: format!(
+                return Err(Failure::usage(
+                    format!(
                         "the channel {} needs a mail address for mail, and a URL for a webhook",
                         channel.name
                     ),
-                    next: "correct its to or to_file, and repeat the command".to_owned(),
-                });
+                    "correct its to or to_file, and repeat the command",
+                ));
             }
         }
         let is_unfit = |it: &&PathBuf| {
@@ -69,13 +69,13 @@ impl Secrets {
         };
         match passwords.into_iter().find(is_unfit) {
             None => Ok(Secrets(all)),
-            Some(name) => Err(Failure::Usage {
-                what: format!(
+            Some(name) => Err(Failure::usage(
+                format!(
                     "the password in {} must have 12 to 1024 characters",
                     name.display()
                 ),
-                next: "openssl rand -base64 18    # creates one".to_owned(),
-            }),
+                "openssl rand -base64 18    # creates one",
+            )),
         }
     }
 }
@@ -168,9 +168,11 @@ impl site::User {
         let hash = self
             .new_password(secrets, access)
             .map(|it| Argon2::default().hash_password(it.as_bytes()));
-        let hash = hash.transpose().map_err(|error| Failure::Usage {
-            what: format!("the password of {} could not be hashed: {error}", self.name),
-            next: "repeat the command".to_owned(),
+        let hash = hash.transpose().map_err(|error| {
+            Failure::usage(
+                format!("the password of {} could not be hashed: {error}", self.name),
+                "repeat the command",
+            )
         })?;
         Ok(User {
             name: self.name.clone(),

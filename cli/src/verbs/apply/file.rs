@@ -417,11 +417,10 @@ pub(super) fn read(path: &Path) -> Result<Description, Failure> {
         .is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
     parse(&bytes, is_toml).map_err(|(line, why)| {
         let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-        Failure::Usage {
-            what: format!("{}{line}: {why}", path.display()),
-            next: "correct the file; `skcli export` prints the file for a running cluster"
-                .to_owned(),
-        }
+        Failure::usage(
+            format!("{}{line}: {why}", path.display()),
+            "correct the file; `skcli export` prints the file for a running cluster",
+        )
     })
 }
 

@@ -43,10 +43,10 @@ pub(super) fn identify(description: &Description, given: Option<&str>) -> Result
         ([], None) => "this machine has none of the addresses in the file".to_owned(),
         (_, None) => "this machine has the addresses of several machines in the file".to_owned(),
     };
-    Err(Failure::Usage {
+    Err(Failure::usage(
         what,
-        next: "correct the file, or repeat the command with --server NAME".to_owned(),
-    })
+        "correct the file, or repeat the command with --server NAME",
+    ))
 }
 
 /// Debian's `/etc/hosts` gives the name of the machine the address 127.0.1.1, which no interface has.
@@ -80,11 +80,7 @@ pub(super) fn is_enabled(unit: &str) -> Result<bool, Failure> {
 
 /// Durable on return, because after a power cut a module would not find its copy.
 pub(super) fn create_directory(path: &Path) -> Result<(), Failure> {
-    std::fs::create_dir_all(path).map_err(|source| Failure::Io {
-        action: "create",
-        path: path.to_owned(),
-        source,
-    })?;
+    std::fs::create_dir_all(path).map_err(Failure::io("create", path))?;
     for directory in path.ancestors() {
         // A parent may be on a file system that cannot sync.
         let _ = std::fs::File::open(directory).and_then(|it| it.sync_all());
@@ -111,11 +107,7 @@ pub(super) fn disable(name: &str, stops: bool, is_replaced: bool) -> Result<(), 
 }
 
 fn failed(action: &'static str, unit: &str) -> impl Fn(systemd::Error) -> Failure {
-    move |error| Failure::Io {
-        action,
-        path: unit.into(),
-        source: io::Error::other(error),
-    }
+    move |error| Failure::io(action, unit)(io::Error::other(error))
 }
 
 #[cfg(test)]

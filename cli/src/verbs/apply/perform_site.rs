@@ -121,11 +121,8 @@ impl Run<'_> {
 
     async fn schedule_drill(&self, module: &Module, dry_run: bool) -> Result<ChangeReply, Failure> {
         let old = package_in_force(self.daemon, &module.name).await?;
-        let package =
-            wish::with_drill(&old, module.drill.as_deref()).map_err(|what| Failure::Usage {
-                what,
-                next: format!("skcli module config {}", module.name),
-            })?;
+        let package = wish::with_drill(&old, module.drill.as_deref())
+            .map_err(|what| Failure::usage(what, format!("skcli module config {}", module.name)))?;
         let request = ConfigureRequest {
             module: module.name.clone(),
             package: package.into(),

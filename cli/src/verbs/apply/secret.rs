@@ -53,23 +53,19 @@ pub(super) fn read_optional(file: &Path) -> Result<Option<String>, Failure> {
     match std::fs::metadata(file) {
         Ok(metadata) => read_private(file, &metadata, "secret").map(Some),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(Failure::Io {
-            action: "read",
-            path: file.to_owned(),
-            source,
-        }),
+        Err(source) => Err(Failure::io("read", file)(source)),
     }
 }
 
 fn read_private(file: &Path, metadata: &std::fs::Metadata, kind: &str) -> Result<String, Failure> {
     if metadata.is_file() && crate::platform::is_open_to_others(metadata) {
-        return Err(Failure::Usage {
-            what: format!(
+        return Err(Failure::usage(
+            format!(
                 "the {kind} in {} is accessible to other users",
                 file.display()
             ),
-            next: module::shell_words(&["chmod", "600", &file.to_string_lossy()]),
-        });
+            module::shell_words(&["chmod", "600", &file.to_string_lossy()]),
+        ));
     }
     let bytes = crate::package::read_file(file)?;
     let text = module::text_of(&bytes).map(|text| text.into_owned());
@@ -77,8 +73,5 @@ fn read_private(file: &Path, metadata: &std::fs::Metadata, kind: &str) -> Result
 }
 
 fn usage(what: String) -> Failure {
-    Failure::Usage {
-        what,
-        next: MAKE_ONE.to_owned(),
-    }
+    Failure::usage(what, MAKE_ONE)
 }

@@ -46,9 +46,11 @@ pub(super) fn all_of(description: &Description, file: &Path) -> Result<Vec<Wish>
             None => filling(module).and_then(|filling| Wish::of_template(&filling, servers)),
         };
         let wish = wish.and_then(|it| it.with_drill(module.drill.as_deref()));
-        let mut wish = wish.map_err(|why| Failure::Usage {
-            what: format!("{}: module {}: {why}", file.display(), module.name),
-            next: "skcli module new --list".to_owned(),
+        let mut wish = wish.map_err(|why| {
+            Failure::usage(
+                format!("{}: module {}: {why}", file.display(), module.name),
+                "skcli module new --list",
+            )
         })?;
         wish.starts = module.start.unwrap_or(true);
         Ok(wish)
@@ -61,14 +63,14 @@ pub(super) fn all_of(description: &Description, file: &Path) -> Result<Vec<Wish>
             .iter()
             .find_map(|it| Some((&it.name, it.conflict(&wish)?)))
         {
-            return Err(Failure::Usage {
-                what: format!(
+            return Err(Failure::usage(
+                format!(
                     "{}: the modules {other} and {} both use {shared}",
                     file.display(),
                     wish.name
                 ),
-                next: "correct the file".to_owned(),
-            });
+                "correct the file",
+            ));
         }
         wishes.push(wish);
     }

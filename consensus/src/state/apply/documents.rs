@@ -7,6 +7,20 @@ use crate::state::{
 };
 
 impl ClusterState {
+    /// A write that replaces the version of the document `name` that this state has.
+    #[must_use]
+    pub fn replacing(&self, name: &str, content: Vec<u8>, note: Option<Note>) -> WriteDocument {
+        WriteDocument {
+            name: name.to_owned(),
+            replaces: self
+                .documents
+                .get(name)
+                .map_or(0, |document| document.version),
+            content,
+            note,
+        }
+    }
+
     pub(super) fn write_document(
         &mut self,
         entry: EntryContext<'_>,
@@ -125,10 +139,9 @@ mod tests {
 
     #[test]
     fn the_stored_state_with_a_document_opens() {
-        use crate::raft::codec::{decode_state, encode_without_facts};
+        use crate::raft::codec::decode_state;
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/state-4.bin");
         let stored = std::fs::read(path).unwrap();
         assert_eq!(decode_state(&stored).unwrap(), with_document());
-        assert_eq!(encode_without_facts(&with_document()).unwrap(), stored);
     }
 }

@@ -269,10 +269,7 @@ fn read_powers(cluster: &Element, reading: &Reading) -> Result<BTreeMap<String, 
         powers.insert(name, u32::try_from(power).unwrap_or(POWER_MAX));
     }
     if powers.values().all(|power| *power == 0) {
-        return Err(ConfigError {
-            at: cluster.at,
-            problem: Problem::NoPower,
-        });
+        return Err(Problem::NoPower.at(cluster.at));
     }
     Ok(powers)
 }
@@ -373,14 +370,12 @@ fn note_name(
     let Some(first_line) = lines.insert(name.to_owned(), at.line) else {
         return Ok(());
     };
-    Err(ConfigError {
-        at,
-        problem: Problem::Duplicate {
-            what,
-            name: name.to_owned(),
-            first_line,
-        },
-    })
+    Err(Problem::Duplicate {
+        what,
+        name: name.to_owned(),
+        first_line,
+    }
+    .at(at))
 }
 
 /// Refuses a rule that overlaps an earlier one.
@@ -390,10 +385,7 @@ fn note_rule(
     at: Position,
 ) -> Result<(), ConfigError> {
     if let Some(&(_, first_line)) = earlier.iter().find(|(each, _)| each.overlaps(&rule)) {
-        return Err(ConfigError {
-            at,
-            problem: Problem::RulesOverlap { first_line },
-        });
+        return Err(Problem::RulesOverlap { first_line }.at(at));
     }
     earlier.push((rule, at.line));
     within(at, "the number of rules", earlier.len(), RULES_MAX)
@@ -403,13 +395,11 @@ fn within(at: Position, what: &'static str, count: usize, max: usize) -> Result<
     if count <= max {
         return Ok(());
     }
-    Err(ConfigError {
-        at,
-        problem: Problem::Limit {
-            what,
-            limit: max.to_string(),
-        },
-    })
+    Err(Problem::Limit {
+        what,
+        limit: max.to_string(),
+    }
+    .at(at))
 }
 
 #[cfg(test)]

@@ -80,10 +80,7 @@ impl Cluster {
                 found: root.written.clone(),
                 expected: "cluster",
             };
-            return Err(ConfigError {
-                at: root.at,
-                problem,
-            });
+            return Err(problem.at(root.at));
         }
         let mut reading = Reading::new(document.notices.clone());
         reading.attributes(root, &["xmlns"])?;
@@ -284,18 +281,12 @@ fn refuse_twin(
         name: value.text.clone(),
         first_line: first.line,
     };
-    Err(ConfigError {
-        at: value.at,
-        problem,
-    })
+    Err(problem.at(value.at))
 }
 
 fn too_many(what: &'static str, limit: usize, element: &Element) -> ConfigError {
     let limit = limit.to_string();
-    ConfigError {
-        at: element.at,
-        problem: Problem::Limit { what, limit },
-    }
+    Problem::Limit { what, limit }.at(element.at)
 }
 
 #[cfg(test)]

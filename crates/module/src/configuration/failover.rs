@@ -245,10 +245,7 @@ fn refuse_twins(written: &[Written]) -> Result<(), ConfigError> {
                 name: rule.label.clone(),
                 first_line: first.at.line,
             };
-            return Err(ConfigError {
-                at: rule.at,
-                problem,
-            });
+            return Err(problem.at(rule.at));
         }
     }
     Ok(())

@@ -63,10 +63,7 @@ pub(super) fn refuse_other_modes(element: &Element, mode: Mode) -> Result<(), Co
                 mode: mode.word(),
                 instead,
             };
-            return Err(ConfigError {
-                at: child.at,
-                problem,
-            });
+            return Err(problem.at(child.at));
         }
         refuse_other_modes(child, mode)?;
     }

@@ -72,10 +72,7 @@ impl Heart {
                     what: "the number of heartbeats",
                     limit,
                 };
-                return Err(ConfigError {
-                    at: beat.at,
-                    problem,
-                });
+                return Err(problem.at(beat.at));
             }
             let (heartbeat, timeout) = Heartbeat::read(beat, reading)?;
             timeouts.push(timeout.or(of_all));
@@ -86,10 +83,7 @@ impl Heart {
                     name: name.clone(),
                     first_line: *first_line,
                 };
-                return Err(ConfigError {
-                    at: beat.at,
-                    problem,
-                });
+                return Err(problem.at(beat.at));
             }
             seen.push((heartbeat.ident.clone(), beat.at.line));
             heart.heartbeats.push(heartbeat);

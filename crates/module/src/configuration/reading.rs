@@ -52,10 +52,7 @@ impl Reading {
             allowed: known.to_vec(),
             nearest: nearest(&attribute.name, known),
         };
-        Err(ConfigError {
-            at: attribute.at,
-            problem,
-        })
+        Err(problem.at(attribute.at))
     }
 
     /// Refuses text, elements that are not in `known`, and, with their reason, those in `later`.
@@ -66,13 +63,11 @@ impl Reading {
         later: &[(&'static str, &'static str)],
     ) -> Result<(), ConfigError> {
         if let Some(first) = element.texts.first() {
-            return Err(ConfigError {
-                at: first.at,
-                problem: Problem::Text {
-                    text: first.text.clone(),
-                    within: element.name.clone(),
-                },
-            });
+            return Err(Problem::Text {
+                text: first.text.clone(),
+                within: element.name.clone(),
+            }
+            .at(first.at));
         }
         self.elements(element, known, later)
     }
@@ -102,10 +97,7 @@ impl Reading {
                 allowed: known.to_vec(),
                 nearest: nearest(&child.name, &words),
             };
-            return Err(ConfigError {
-                at: child.at,
-                problem,
-            });
+            return Err(problem.at(child.at));
         }
         Ok(())
     }
@@ -133,14 +125,12 @@ impl Reading {
         let mut found = element.children.iter().filter(|child| child.name == name);
         let first = found.next();
         match (first, found.next()) {
-            (Some(first), Some(second)) => Err(ConfigError {
-                at: second.at,
-                problem: Problem::Repeated {
-                    name: name.to_owned(),
-                    within: element.name.clone(),
-                    first_line: first.at.line,
-                },
-            }),
+            (Some(first), Some(second)) => Err(Problem::Repeated {
+                name: name.to_owned(),
+                within: element.name.clone(),
+                first_line: first.at.line,
+            }
+            .at(second.at)),
             (first, _) => Ok(first),
         }
     }
@@ -151,12 +141,12 @@ impl Reading {
         element: &'e Element,
         name: &'static str,
     ) -> Result<&'e Element, ConfigError> {
-        self.optional(element, name)?.ok_or_else(|| ConfigError {
-            at: element.at,
-            problem: Problem::MissingElement {
+        self.optional(element, name)?.ok_or_else(|| {
+            Problem::MissingElement {
                 name,
                 within: element.name.clone(),
-            },
+            }
+            .at(element.at)
         })
     }
 
@@ -170,10 +160,7 @@ impl Reading {
             return Ok(());
         }
         let within = element.name.clone();
-        Err(ConfigError {
-            at: element.at,
-            problem: Problem::MissingElement { name, within },
-        })
+        Err(Problem::MissingElement { name, within }.at(element.at))
     }
 
     /// The value of an attribute, macros expanded.
@@ -204,12 +191,12 @@ impl Reading {
         element: &Element,
         name: &'static str,
     ) -> Result<Value, ConfigError> {
-        self.value(element, name)?.ok_or_else(|| ConfigError {
-            at: element.at,
-            problem: Problem::MissingAttribute {
+        self.value(element, name)?.ok_or_else(|| {
+            Problem::MissingAttribute {
                 element: element.name.clone(),
                 attribute: name,
-            },
+            }
+            .at(element.at)
         })
     }
 
@@ -228,19 +215,14 @@ impl Reading {
                 name: name.text.clone(),
                 first_line: first.line,
             };
-            return Err(ConfigError {
-                at: name.at,
-                problem,
-            });
+            return Err(problem.at(name.at));
         }
         if self.macros.len() == MACROS_MAX {
-            return Err(ConfigError {
-                at: name.at,
-                problem: Problem::Limit {
-                    what: "the number of macros",
-                    limit: MACROS_MAX.to_string(),
-                },
-            });
+            return Err(Problem::Limit {
+                what: "the number of macros",
+                limit: MACROS_MAX.to_string(),
+            }
+            .at(name.at));
         }
         self.macros.insert(name.text, (value.text, name.at));
         Ok(())
@@ -248,10 +230,7 @@ impl Reading {
 
     /// Replaces `%NAME%`; a `%` that does not start such a word stands for itself.
     fn expand(&self, attribute: &Attribute) -> Result<String, ConfigError> {
-        let fail = |problem| ConfigError {
-            at: attribute.at,
-            problem,
-        };
+        let fail = |problem: Problem| problem.at(attribute.at);
         let mut text = String::new();
         let mut rest = attribute.value.as_str();
         while let Some((before, after)) = rest.split_once('%') {

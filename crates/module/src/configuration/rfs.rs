@@ -250,10 +250,7 @@ fn read_directories(
             name: "replicated",
             within: element.name.clone(),
         };
-        return Err(ConfigError {
-            at: element.at,
-            problem,
-        });
+        return Err(problem.at(element.at));
     }
     Ok(found.into_iter().map(|(path, _)| path).collect())
 }

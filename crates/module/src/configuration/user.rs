@@ -111,20 +111,15 @@ fn read_variables(
                 name: name.text.clone(),
                 first_line: *first_line,
             };
-            return Err(ConfigError {
-                at: name.at,
-                problem,
-            });
+            return Err(problem.at(name.at));
         }
         if lines.len() == VARIABLES_MAX {
             let limit = VARIABLES_MAX.to_string();
-            return Err(ConfigError {
-                at: name.at,
-                problem: Problem::Limit {
-                    what: "the number of variables",
-                    limit,
-                },
-            });
+            return Err(Problem::Limit {
+                what: "the number of variables",
+                limit,
+            }
+            .at(name.at));
         }
         let value = reading.needed(variable, "value")?;
         lines.insert(name.text.clone(), name.at.line);

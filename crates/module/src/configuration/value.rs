@@ -26,10 +26,7 @@ impl Value {
             value: self.text.clone(),
             expected: expected.into(),
         };
-        ConfigError {
-            at: self.at,
-            problem,
-        }
+        problem.at(self.at)
     }
 
     /// One word of a closed list.
@@ -46,10 +43,7 @@ impl Value {
                     allowed: allowed.to_vec(),
                     nearest: nearest(&self.text, allowed),
                 };
-                ConfigError {
-                    at: self.at,
-                    problem,
-                }
+                problem.at(self.at)
             })
     }
 
@@ -106,8 +100,5 @@ fn forms(native: &str) -> String {
 
 /// The refusal of a word that Sidekick knows but does not serve yet.
 pub(super) fn not_yet(at: Position, what: String, because: &'static str) -> ConfigError {
-    ConfigError {
-        at,
-        problem: Problem::NotYet { what, because },
-    }
+    Problem::NotYet { what, because }.at(at)
 }

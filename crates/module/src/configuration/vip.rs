@@ -102,12 +102,7 @@ impl Found {
     }
 
     fn add(&mut self, address: VirtualAddress, value: &Value) -> Result<(), ConfigError> {
-        let fail = |problem| {
-            Err(ConfigError {
-                at: value.at,
-                problem,
-            })
-        };
+        let fail = |problem: Problem| Err(problem.at(value.at));
         if let Some(index) = self
             .addresses
             .iter()

@@ -5,7 +5,6 @@ mod text;
 use super::ProbeProtocol;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 /// The checkers and rules of a module.
@@ -81,18 +80,13 @@ impl Checker {
 }
 
 /// `CLASS.ID`, for example `tcp.http`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, derive_more::Display)]
+#[display("{class}.{id}")]
 pub struct ResourceName {
     /// Kind of the checker: `tcp`, `ping`, `intf`, `ip`, `custom`, `module`, `splitbrain`, `proc`.
     pub class: String,
     /// `ident` of the checker, or the name of the process.
     pub id: String,
-}
-
-impl fmt::Display for ResourceName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.class, self.id)
-    }
 }
 
 /// The states of the module in which a checker looks.
@@ -237,7 +231,8 @@ pub enum ResourceState {
 }
 
 /// `LABEL: if (CONDITION) then ACTION;`
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, derive_more::Display)]
+#[display("{label}: if ({condition}) then {action};")]
 pub struct Rule {
     /// The name that logs and states use.
     pub label: String,

@@ -149,9 +149,10 @@ mod tests {
     use super::*;
 
     const UNIT: &str = r#"<systemd><unit name="shop.service"/></systemd>"#;
-    const PROJECT: &str = r#"<compose><project name="shop"/></compose>"#;
+    const PROJECT: &str = r#"<compose engine="docker" projects="shop" dir="/srv/shop"/>"#;
     const GUEST: &str = r#"<guest name="shop"/>"#;
-    const CHECKED: &str = r#"<errd><unit name="shop"/></errd>"#;
+    const CHECKED: &str =
+        r#"<user/><errd><proc name="shop" service="yes" action="restart" class="prim"/></errd>"#;
 
     fn mirror(workload: &str) -> Configuration {
         let text = format!(

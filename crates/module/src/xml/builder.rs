@@ -46,10 +46,7 @@ impl<'a> Builder<'a> {
     }
 
     fn fail<T>(&self, offset: usize, problem: Problem) -> Result<T, ConfigError> {
-        Err(ConfigError {
-            at: self.lines.position(offset),
-            problem,
-        })
+        Err(problem.at(self.lines.position(offset)))
     }
 
     /// Checks the text between `<!DOCTYPE` at byte `start` and its `>`. It is allowed because every module of SafeKit begins
@@ -169,14 +166,8 @@ impl<'a> Builder<'a> {
                 element.texts.push(Text { text, at });
                 Ok(())
             }
-            None if self.root.is_some() => Err(ConfigError {
-                at,
-                problem: Problem::Malformed(Malformed::Trailing),
-            }),
-            None => Err(ConfigError {
-                at,
-                problem: Problem::Empty { expected: "safe" },
-            }),
+            None if self.root.is_some() => Err(Problem::Malformed(Malformed::Trailing).at(at)),
+            None => Err(Problem::Empty { expected: "safe" }.at(at)),
         }
     }
 
@@ -198,10 +189,7 @@ impl<'a> Builder<'a> {
     ) -> Result<Document, ConfigError> {
         if let Some(element) = self.open.pop() {
             let problem = Problem::Malformed(Malformed::OpenElement(element.written));
-            return Err(ConfigError {
-                at: element.at,
-                problem,
-            });
+            return Err(problem.at(element.at));
         }
         match self.root.take() {
             Some(root) => Ok(Document {

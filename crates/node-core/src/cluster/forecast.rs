@@ -31,7 +31,7 @@ pub fn follow(state: &mut ClusterState, index: u64, at_unix_ms: u64) {
 }
 
 fn next(state: &ClusterState, record: &MirrorRecord) -> Option<Command> {
-    let is_up = |server: ServerId| state.members.get(&server).is_some_and(|m| !m.is_down);
+    let is_up = |server: ServerId| state.is_up(server);
     match record.primary {
         Some(primary) if record.wanted_on(primary) == Wanted::Stopped && is_up(primary) => {
             Some(Command::StepDown(StepDown {

@@ -113,7 +113,7 @@ impl View {
         };
         let host = |server| Host {
             server,
-            is_up: is_up(state, server),
+            is_up: state.is_up(server),
             is_active: outline.active.contains(&server),
             is_unfilled: mirror.is_some_and(|record| record.unfilled.contains(&server)),
         };
@@ -171,11 +171,6 @@ impl Step {
     }
 }
 
-fn is_up(state: &ClusterState, server: ServerId) -> bool {
-    let member = state.members.get(&server);
-    member.is_some_and(|member| !member.is_down)
-}
-
 impl Operation {
     pub fn new(
         command: &str,
@@ -199,8 +194,8 @@ impl Operation {
 
     /// True if the server `me` must continue it, unless it is running it already.
     pub fn is_left_to(&self, state: &ClusterState, me: ServerId) -> bool {
-        is_up(state, self.server)
-            && (self.runner == me || self.server == me && !is_up(state, self.runner))
+        state.is_up(self.server)
+            && (self.runner == me || self.server == me && !state.is_up(self.runner))
     }
 
     /// `is_resumed`: the command that began it has been interrupted.

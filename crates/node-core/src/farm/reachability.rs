@@ -119,7 +119,7 @@ mod tests {
             ("the same, and drops", [Refuses; 3], &[Silent], true),
             ("only clients", [Accepts, Silent, Silent], &[Silent], false),
             ("one gets through", [Accepts; 3], &[Silent, Accepts], false),
-            ("earlier release", [Accepts; 3], &[], false),
+            ("nobody has probed", [Accepts; 3], &[], false),
             ("overloaded", [Silent, Accepts, Accepts], &[Silent], false),
         ];
         for (story, found, given, expected) in table {

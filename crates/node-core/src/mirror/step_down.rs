@@ -16,7 +16,7 @@ pub struct OtherCopy {
 
 /// The server that has to be asked for its [`OtherCopy`]; `None`: nobody can lead instead of `me`, or `me` is not the primary.
 pub fn candidate(state: &ClusterState, record: &MirrorRecord, me: ServerId) -> Option<ServerId> {
-    let is_up = |server: &ServerId| state.members.get(server).is_some_and(|each| !each.is_down);
+    let is_up = |server: &ServerId| state.is_up(*server);
     let peer = record.peer_of(me).filter(|_| record.primary == Some(me))?;
     (record.wanted_on(peer) == Wanted::Started && is_up(&peer)).then_some(peer)
 }

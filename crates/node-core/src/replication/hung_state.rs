@@ -9,7 +9,7 @@ pub fn is_in_use(record: &MirrorRecord, me: ServerId) -> bool {
 
 /// True when another server can go on with a module of `me`, and no module would lose its last copy that is in sync and up.
 pub fn ends_daemon(state: &ClusterState, me: ServerId) -> bool {
-    let is_up = |server: &ServerId| state.members.get(server).is_some_and(|each| !each.is_down);
+    let is_up = |server: &ServerId| state.is_up(*server);
     let has_other = |record: &MirrorRecord| {
         record
             .in_sync

@@ -58,14 +58,14 @@ pub(super) fn real(path: &Path) -> PathBuf {
 
 fn need_of_bind(mount: &Mount) -> Need {
     let path = real(&mount.source);
-    let is_of_server = |it: &Path| {
-        !Matching::may_copy(it)
-            || coverage::is_of_server(it) && !module::Compose::is_in_volume(it)
-            || OF_SERVER.iter().any(|top| it.starts_with(top))
+    let stays_local = |path: &Path| {
+        !Matching::may_copy(path)
+            || coverage::is_of_server(path) && !module::Compose::is_in_volume(path)
+            || OF_SERVER.iter().any(|top| path.starts_with(top))
     };
     let is_special = !path.is_file() && !path.is_dir();
-    if is_of_server(&mount.source)
-        || is_of_server(&path)
+    if stays_local(&mount.source)
+        || stays_local(&path)
         || coverage::is_volatile(&path)
         || is_special
         || is_shared(&path) && !mount.is_writable
@@ -82,7 +82,7 @@ fn need_of_bind(mount: &Mount) -> Need {
 fn may_hold_data(path: &Path) -> bool {
     path.is_dir()
         && Matching::may_copy(path)
-        && !coverage::is_transient(path)
+        && !crate::paths::is_transient(path)
         && ![
             "certs",
             "containers",

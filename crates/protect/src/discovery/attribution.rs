@@ -8,8 +8,9 @@ use super::settings::{self, Hints};
 use super::{SHARED_USERS, STATE_PARENTS, Subject};
 use crate::accounts::Kind;
 use crate::application::Application;
-use crate::coverage::{is_common_directory, is_of_server, is_outgoing_mail, is_transient};
+use crate::coverage::{is_common_directory, is_of_server, is_outgoing_mail};
 use crate::packages::Manager;
+use crate::paths::is_transient;
 use crate::{Result, tree};
 
 /// An application that opens more unrelated settings scans `/etc`, as a backup program does.

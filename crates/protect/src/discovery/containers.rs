@@ -14,7 +14,7 @@ use crate::compose::standby::Needs;
 use crate::compose::storage::{self, Need, Storage};
 use crate::compose::{Stack, guard, sidecar};
 use crate::coverage::{Coverage, is_volatile};
-use crate::files::is_clutter;
+use crate::paths::is_clutter;
 use crate::processes::Process;
 use crate::systemd::{Systemd, Unit};
 use crate::{Error, Result, tree};

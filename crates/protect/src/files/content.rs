@@ -14,8 +14,9 @@ use super::entry::{Content, stamp};
 use super::host::Host;
 use super::ledger::{Past, Scope, Set, is_within};
 use super::transaction::Workspace;
-use super::{CopyTask, Entry, HardLinks, Party, Snapshot, data, is_clutter};
+use super::{CopyTask, Entry, HardLinks, Party, Snapshot, data};
 use crate::error::{Context as _, Error, Result};
+use crate::paths::is_clutter;
 use crate::tree;
 
 /// A listing must fit into one task.

@@ -204,9 +204,12 @@ impl Entry {
     /// Changes when the file is written, even with the same content, but not when only its attributes change. A copy has the same one.
     pub(crate) fn write_mark(&self) -> u64 {
         let mut hasher = blake3::Hasher::new();
-        if matches!(self.content, Content::File(_)) {
-            hasher.update(&self.modified_unix_s.to_le_bytes());
-        }
+        match self.content {
+            Content::File(_) => hasher.update(&self.modified_unix_s.to_le_bytes()),
+            // Its attributes are all that can be reverted.
+            Content::Directory => hasher.update(&self.version().to_le_bytes()),
+            Content::Link(_) | Content::Listed { .. } => &mut hasher,
+        };
         short_digest(hasher.update(&self.bytes()))
     }
 

@@ -294,13 +294,14 @@ impl Job {
     /// Does nothing if an earlier attempt has renamed the tree.
     fn publish(&self, copy: &Copy, number: u64) -> io::Result<()> {
         let (path, name) = (copy.aside().directory_of(self.since), tree_name(number));
-        unless_missing(open_set(&path).and_then(|set| {
+        store::unless_missing(open_set(&path).and_then(|set| {
             rustix::fs::renameat(&set, Path::new(SCRATCH).join(TREE), &set, &name)?;
             rustix::fs::fsync(&set)?;
             let (module, tree) = (copy.module(), path.join(name));
             tracing::info!(module, "saved the diverged copy in {}", tree.display());
             Ok(())
         }))
+        .map(drop)
     }
 
     /// Removes the scratch directories, and the sets that are empty then.
@@ -359,13 +360,6 @@ pub(super) fn trees_in(set: &Path, since: Epoch) -> io::Result<Vec<SavedTree>> {
     }
     trees.sort();
     Ok(trees)
-}
-
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 fn failed(place: &Path) -> impl Fn(io::Error) -> Unsaved {

@@ -14,8 +14,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use rustix::fs::{
-    AtFlags, CWD, FallocateFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps,
-    UTIME_OMIT, Uid, XattrFlags,
+    AtFlags, CWD, FallocateFlags, FileType, Gid, Mode, OFlags, Stat, Timestamps, Uid, XattrFlags,
 };
 use rustix::io::Errno;
 
@@ -26,6 +25,7 @@ use crate::copy::content::{self, CAPABILITY};
 use crate::copy::probing::LOCAL_XATTRS;
 use crate::copy::{InodeKey, MovedIn, OWN_ATTRIBUTE};
 use crate::fs::descriptors::{HeldObject, ObjectPath};
+use crate::fs::{TimeChange, timespec};
 use crate::stream::change::{AttributeChange, Attributes, FileId, Time};
 
 /// Files that stay open for reading and writing.
@@ -395,8 +395,8 @@ impl Object {
             return Ok(());
         }
         let times = Timestamps {
-            last_access: timespec(atime),
-            last_modification: timespec(mtime),
+            last_access: timespec(atime.map(TimeChange::To)),
+            last_modification: timespec(mtime.map(TimeChange::To)),
         };
         rustix::fs::utimensat(&*self.fd()?, c"", &times, AtFlags::EMPTY_PATH)
             .map_err(during("change times"))
@@ -518,18 +518,5 @@ impl OpenFiles {
                 *oldest.content.lock() = None;
             }
         }
-    }
-}
-
-fn timespec(time: Option<Time>) -> Timespec {
-    match time {
-        Some(time) => Timespec {
-            tv_sec: time.seconds,
-            tv_nsec: i64::from(time.nanoseconds),
-        },
-        None => Timespec {
-            tv_sec: 0,
-            tv_nsec: UTIME_OMIT,
-        },
     }
 }

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use api::v1::{Counting, FailuresReply};
 use parking_lot::Mutex;
@@ -176,6 +175,5 @@ impl CrashCount {
 }
 
 fn unix_s() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| since.as_secs())
+    consensus::unix_ms() / 1000
 }

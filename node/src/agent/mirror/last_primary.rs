@@ -76,7 +76,7 @@ fn has_last_copy(cx: &Context) -> bool {
     let Some(record) = state.modules.get(&cx.module) else {
         return false;
     };
-    let is_up = |peer| state.members.get(&peer).is_some_and(|each| !each.is_down);
+    let is_up = |peer| state.is_up(peer);
     record.in_sync.len() == 1
         && record.in_sync.contains(&me)
         && record.peer_of(me).is_some_and(is_up)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::console::v1::{KeptCertificate, Notifications, Outbox, People};
 use api::v1::ChangeReply;
-use consensus::state::command::{NoteOnModule, WriteDocument};
+use consensus::state::command::NoteOnModule;
 use consensus::state::{
     ClusterState, Command, DOCUMENT_BYTES_MAX, Document, ModuleName, Note, Rejection,
 };
@@ -144,22 +144,11 @@ impl Writing<'_> {
                 Rejection::NoRoomForDocument { name }.to_string(),
             ));
         }
-        let replaces = self
-            .state
-            .documents
-            .get(&name)
-            .map_or(0, |document| document.version);
         let done = note.iter().map(|note| note.text.clone()).collect();
         let mut change =
             VerbChange::new(&self.member, self.what, self.author, self.is_dry_run).awaited();
-        change
-            .make(Command::WriteDocument(WriteDocument {
-                name,
-                replaces,
-                content,
-                note,
-            }))
-            .await?;
+        let write = self.state.replacing(&name, content, note);
+        change.make(Command::WriteDocument(write)).await?;
         Ok(ChangeReply::new(change.lines_or(done), 0))
     }
 }

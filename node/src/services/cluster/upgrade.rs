@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use api::plan::Line;
 use api::v1::{UpgradeOutcome, UpgradeReply, UpgradeRequest};
-use consensus::state::command::WriteDocument;
 use consensus::state::{ClusterState, Command, DOCUMENT_BYTES_MAX, ModuleName, Note, ServerId};
 
 use crate::core::cluster::upgrade::{DOCUMENT, Outcome, Plan, Wishes, is_running, planning};
@@ -226,12 +225,7 @@ async fn record(
         return Err(Refusal::not_now(what, "the plan is too large to be stored"));
     }
     let line = plan.log.last().cloned().unwrap_or_default();
-    let write = WriteDocument {
-        name: DOCUMENT.to_owned(),
-        replaces: state.documents.get(DOCUMENT).map_or(0, |it| it.version),
-        content,
-        note: Some(Note::new("upgrade", &[], line)),
-    };
+    let write = state.replacing(DOCUMENT, content, Some(Note::new("upgrade", &[], line)));
     let mut change = VerbChange::new(member, what, author, false).awaited();
     change.make(Command::WriteDocument(write)).await
 }

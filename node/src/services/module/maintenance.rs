@@ -221,7 +221,3 @@ fn wait_of(request: &MaintenanceRequest) -> Duration {
         seconds => Duration::from_secs(seconds.min(DURATION_S_MAX)),
     }
 }
-
-pub(super) fn is_up(state: &ClusterState, server: ServerId) -> bool {
-    state.members.get(&server).is_some_and(|it| !it.is_down)
-}

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{SavedTree, SavedTrees, SavedTreesDocument, UnsavedTree};
-use consensus::state::command::WriteDocument;
 use consensus::state::{Command, MirrorRecord, ServerId};
 use fs_mirror::Unsaved;
 use fs_mirror::tick::until_tick;
@@ -87,12 +86,11 @@ async fn record(daemon: &Daemon, member: &Arc<Member>) -> Result<(), Refusal> {
     if all == recorded {
         return Ok(());
     }
-    let write = WriteDocument {
-        name: SAVED_TREES.to_owned(),
-        replaces: state.documents.get(SAVED_TREES).map_or(0, |it| it.version),
-        content: SavedTreesDocument { all }.encode_to_vec(),
-        note: None,
-    };
+    let write = state.replacing(
+        SAVED_TREES,
+        SavedTreesDocument { all }.encode_to_vec(),
+        None,
+    );
     let author = member.author();
     let mut change = VerbChange::new(member, WHAT, &author, false).awaited();
     change.make(Command::WriteDocument(write)).await

@@ -441,9 +441,7 @@ fn module_risks(
             named(&given_up),
             last_whole.unwrap_or_else(|| "and that the new primary does not have".to_owned()),
         ));
-        let is_alive = earlier
-            .primary
-            .filter(|p| state.members.get(p).is_some_and(|m| !m.is_down));
+        let is_alive = earlier.primary.filter(|p| state.is_up(*p));
         if let Some(primary) = is_alive {
             risks.push(format!(
                 "{} counts as up and currently serves {name}: once the other copy is up to date, `skcli module switchover {name}` loses nothing",

@@ -210,6 +210,20 @@ fn no_module(what: &str, name: &str) -> Refusal {
     Refusal::unknown(what, format!("there is no module \"{name}\"")).next("skcli module list")
 }
 
+/// The one server of a mirror that the caller means with `name`. `why` refuses several.
+pub(crate) fn server_named(
+    me: ServerId,
+    state: &ClusterState,
+    [what, why]: [&str; 2],
+    record: &MirrorRecord,
+    name: &str,
+) -> Result<ServerId, Refusal> {
+    match servers_named(me, state, what, &record.outline(), name)?[..] {
+        [server] => Ok(server),
+        _ => Err(Refusal::invalid(what, why).next("--server NAME")),
+    }
+}
+
 /// The servers of `record` that the caller means with `name`: an empty name is `me`, `*` is every server of the module.
 /// `record` is a part of `state`.
 pub(crate) fn servers_named(

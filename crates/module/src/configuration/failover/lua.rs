@@ -24,10 +24,7 @@ pub(super) fn refused(texts: &[Text]) -> Option<ConfigError> {
             .take(TRANSLATED_MAX)
             .collect();
         let equivalent = (!rules.is_empty()).then(|| rules.join(" "));
-        ConfigError {
-            at: first.at,
-            problem: Problem::Rule(RuleProblem::Lua { equivalent }),
-        }
+        Problem::Rule(RuleProblem::Lua { equivalent }).at(first.at)
     })
 }
 

@@ -222,18 +222,12 @@ impl Parser {
 
     fn limit(&self, what: &'static str, limit: usize) -> ConfigError {
         let limit = limit.to_string();
-        ConfigError {
-            at: self.token().at,
-            problem: Problem::Limit { what, limit },
-        }
+        Problem::Limit { what, limit }.at(self.token().at)
     }
 }
 
 fn fail(problem: RuleProblem, at: Position) -> ConfigError {
-    ConfigError {
-        at,
-        problem: Problem::Rule(problem),
-    }
+    Problem::Rule(problem).at(at)
 }
 
 pub(super) fn unknown_word(

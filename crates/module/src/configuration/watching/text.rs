@@ -1,19 +1,7 @@
 //! Rules in their own language: what is printed here means the same when it is read again.
 
-use super::{Action, Condition, Operand, ResourceState, Rule, Which};
+use super::{Action, Condition, Operand, ResourceState, Which};
 use std::fmt::{self, Display, Formatter};
-
-impl Display for Rule {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Rule {
-            label,
-            condition,
-            action,
-            ..
-        } = self;
-        write!(f, "{label}: if ({condition}) then {action};")
-    }
-}
 
 impl Display for Condition {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

@@ -1,6 +1,8 @@
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
+use crate::fallback;
 
 #[test]
 fn only_an_exit_with_an_error_is_a_failure_to_start() {
@@ -160,26 +162,20 @@ fn regression_only_a_write_ends_a_revert() {
     server.write("good");
     let file = File::options().write(true).open(&path).unwrap();
     file.set_modified(std::time::UNIX_EPOCH).unwrap();
-    server.see("1", State::Started, Duration::ZERO);
-    server.see("1", State::Started, SETTLED_AFTER);
-    let revert = crate::fallback::Revert {
-        module: "shop".to_owned(),
-        matching: server.matching.clone(),
-        failed: server.write("typo"),
-        backup: "var/lib/sidekick/replaced/20270101T000000.000Z".into(),
+    let mark = fallback::write_mark(&server.settings(), &path);
+    let reversal = fallback::Reversal {
+        saved_in: PathBuf::new(),
+        written: [(path.clone(), mark)].into(),
+        changed_unix_ms: [].into(),
+        trial: None,
     };
-    assert_eq!(revert.run(root), Ok(true));
+    fallback::set_reversal(root, "shop", Some(&reversal)).unwrap();
     let is_reverted = || {
-        crate::fallback::reverted(root, "shop", &server.settings())
+        fallback::reverted(root, "shop", &server.settings())
             .unwrap()
             .is_some()
     };
-    // A change time counts in ticks of the kernel.
-    let changed = || changed_unix_ms(&path);
-    let before = changed();
-    while changed() == before {
-        fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o640)).unwrap();
-    }
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
     assert!(is_reverted());
     server.write("good");
     assert!(!is_reverted());

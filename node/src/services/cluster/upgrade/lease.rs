@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::v1::{LeaseProfile, LeaseRequest, UpgradeReply, UpgradeRequest};
-use consensus::state::command::WriteDocument;
 use consensus::state::{ClusterState, Command, LEASE_DOCUMENT, Note};
 
 use crate::core::cluster::upgrade::{Outcome, Plan};
@@ -114,15 +113,11 @@ async fn record(
         &[("lease_ms", &text)],
         format!("the lease is now {text} ms"),
     );
-    let write = WriteDocument {
-        name: LEASE_DOCUMENT.to_owned(),
-        replaces: state
-            .documents
-            .get(LEASE_DOCUMENT)
-            .map_or(0, |it| it.version),
-        content: text.into_bytes(),
-        note: (state.lease_ms() != Some(lease_ms)).then_some(note),
-    };
+    let write = state.replacing(
+        LEASE_DOCUMENT,
+        text.into_bytes(),
+        (state.lease_ms() != Some(lease_ms)).then_some(note),
+    );
     VerbChange::new(member, WHAT, &plan.author, false)
         .make(Command::WriteDocument(write))
         .await?;

@@ -21,6 +21,7 @@ use super::{CONTROL_DEADLINE, at_primary, start, swap};
 use crate::core::troubles::past::{Past, follows_failure};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::protection::module_request;
 use crate::services::observer::overview::HealthWatch;
 use crate::services::observer::probes::{Subject, records};
 use crate::services::rpc::lookup::{newest_mirror, require_member};
@@ -58,11 +59,7 @@ pub(in crate::services) async fn keep_scheduled(mut subject: Subject) {
         before = now;
         if is_due {
             let (module, author) = (&subject.module, "drillat");
-            let request = ModuleRequest {
-                module: module.to_string(),
-                author: author.to_owned(),
-                ..ModuleRequest::default()
-            };
+            let request = module_request(module.as_str(), author, "");
             if let Err(refusal) = drill(&subject.daemon, request).await {
                 let text = format!("the scheduled drill did not succeed: {}", refusal.why());
                 tracing::warn!(%module, "{text}");
@@ -120,10 +117,8 @@ impl Drill<'_> {
 
     fn command(&self) -> ModuleRequest {
         ModuleRequest {
-            module: self.module.to_string(),
-            author: self.request.author.clone(),
             dry_run: self.request.dry_run,
-            ..ModuleRequest::default()
+            ..module_request(self.module.as_str(), &self.request.author, "")
         }
     }
 

@@ -16,10 +16,9 @@ use super::wait::{Until, WaitGoal, settled};
 use crate::core::cluster::tiebreaker::{TAKE_OVER, partner};
 use crate::daemon::Daemon;
 use crate::member::Member;
+use crate::services::module::protection::module_request;
 use crate::services::rpc::change::VerbChange;
-use crate::services::rpc::lookup::{
-    CHANGE_DEADLINE, require_member, require_mirror, servers_named,
-};
+use crate::services::rpc::lookup::{CHANGE_DEADLINE, require_member, require_mirror, server_named};
 use crate::services::rpc::refusal::{Refusal, not_read};
 
 const WHAT: &str = "the promotion was not forced";
@@ -39,17 +38,8 @@ pub(crate) async fn force(
     })?;
     let record = state.modules.get(&record.name).cloned().unwrap_or(record);
     crate::services::module::setup::config::refuse_unfinished(WHAT, &record)?;
-    let servers = servers_named(
-        member.id(),
-        &state,
-        WHAT,
-        &record.outline(),
-        &request.server,
-    )?;
-    let &[server] = servers.as_slice() else {
-        let why = "only one server can be primary: name it";
-        return Err(Refusal::invalid(WHAT, why).next("--server NAME"));
-    };
+    let why = "only one server can be primary: name it";
+    let server = server_named(member.id(), &state, [WHAT, why], &record, &request.server)?;
     crate::services::module::maintenance::refuse_server(&state, WHAT, server)?;
     let epoch = match request.epoch {
         0 if request.dry_run => record.epoch,
@@ -126,16 +116,13 @@ pub(crate) async fn force(
         ));
     }
     let waited = ModuleRequest {
-        module: request.module.clone(),
-        server: request.server.clone(),
         dry_run: request.dry_run,
-        author: request.author.clone(),
         wait_s: request.wait_s,
-        ..ModuleRequest::default()
+        ..module_request(&request.module, &request.author, &request.server)
     };
     let goal = WaitGoal {
         module: &record.name,
-        servers: &servers,
+        servers: &[server],
         until: Until::Leads,
     };
     settled(daemon, &member, &waited, &change, goal, lines).await

@@ -15,7 +15,7 @@ use crate::daemon::Daemon;
 use crate::services::module::maintenance;
 use crate::services::module::setup::config;
 use crate::services::rpc::change::VerbChange;
-use crate::services::rpc::lookup::{newest_mirror, require_member, servers_named};
+use crate::services::rpc::lookup::{newest_mirror, require_member, server_named, servers_named};
 use crate::services::rpc::preconditions::check_epoch;
 use crate::services::rpc::refusal::Refusal;
 
@@ -29,19 +29,8 @@ pub(crate) async fn prim(
     let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
     check_epoch(&state, WHAT, &record.name, request.expected_epoch)?;
     config::refuse_unfinished(WHAT, &record)?;
-    let servers = servers_named(
-        member.id(),
-        &state,
-        WHAT,
-        &record.outline(),
-        &request.server,
-    )?;
-    let &[server] = servers.as_slice() else {
-        return Err(
-            Refusal::invalid(WHAT, "only one copy can be the good one: name its server")
-                .next("--server NAME"),
-        );
-    };
+    let why = "only one copy can be the good one: name its server";
+    let server = server_named(member.id(), &state, [WHAT, why], &record, &request.server)?;
     maintenance::refuse_server(&state, WHAT, server)?;
     let name = state.name_of(server);
     let mut replacement = None;
@@ -84,7 +73,7 @@ pub(crate) async fn prim(
     }
     let goal = WaitGoal {
         module: &record.name,
-        servers: &servers,
+        servers: &[server],
         until: Until::Leads,
     };
     settled(daemon, &member, &request, &change, goal, lines).await

@@ -70,7 +70,7 @@ impl Start<'_> {
     /// `None`: starting `servers` promotes none of them, or the record leaves no choice.
     pub(super) async fn prepare(&self, servers: &[ServerId]) -> Result<Option<Choice>, Refusal> {
         let record = self.record;
-        let is_up = |id: &ServerId| self.state.members.get(id).is_some_and(|it| !it.is_down);
+        let is_up = |id: &ServerId| self.state.is_up(*id);
         if record.primary.as_ref().is_some_and(is_up) {
             return Ok(None);
         }

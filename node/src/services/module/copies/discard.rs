@@ -14,7 +14,7 @@ use crate::member::Member;
 use crate::services::rpc::agents::open_copy;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::forward;
-use crate::services::rpc::lookup::{require_member, require_mirror_in_state, servers_named};
+use crate::services::rpc::lookup::{require_member, require_mirror_in_state, server_named};
 use crate::services::rpc::refusal::{Refusal, chain};
 use crate::shell::blocking::blocking;
 
@@ -30,17 +30,8 @@ pub(crate) async fn discard(
     let member = require_member(daemon, WHAT)?;
     let (state, record) = require_mirror_in_state(&member, WHAT, &request.module).await?;
     let list = format!("skcli module diverged {}", record.name);
-    let named = servers_named(
-        member.id(),
-        &state,
-        WHAT,
-        &record.outline(),
-        &request.server,
-    )?;
-    let server = match named.as_slice() {
-        &[server] => server,
-        _ => return Err(Refusal::invalid(WHAT, "name one server").next("--server NAME")),
-    };
+    let why = "name one server";
+    let server = server_named(member.id(), &state, [WHAT, why], &record, &request.server)?;
     let known = if server == member.id() {
         here(daemon, server, &state, &record).await?
     } else {

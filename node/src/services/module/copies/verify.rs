@@ -189,10 +189,7 @@ impl LedPair {
             }
             let is_wanted =
                 led.is_some_and(|record| record.wanted_on(self.peer) == Wanted::Started);
-            let is_up = state
-                .members
-                .get(&self.peer)
-                .is_some_and(|peer| !peer.is_down);
+            let is_up = state.is_up(self.peer);
             if !is_wanted || !is_up || applied.changed().await.is_err() {
                 let why =
                     "a server is stopped or down; the copies are compared when both run again";

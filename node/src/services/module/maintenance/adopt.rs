@@ -23,7 +23,7 @@ use crate::services::module::control::{numbered, run_on};
 use crate::services::module::setup::config::{read_package, refuse_without_files};
 use crate::services::module::setup::preflight::not_mounted;
 use crate::services::observer::dial;
-use crate::services::rpc::lookup::{newest_mirror, require_member, require_mirror, servers_named};
+use crate::services::rpc::lookup::{newest_mirror, require_member, require_mirror, server_named};
 use crate::services::rpc::refusal::{Refusal, chain};
 use crate::shell::blocking::blocking;
 
@@ -37,18 +37,8 @@ pub(super) async fn adopt(
     let member = require_member(daemon, WHAT)?;
     let (state, record) = newest_mirror(&member, WHAT, &request.module).await?;
     refuse_without_files(WHAT, &record)?;
-    let [server] = servers_named(
-        member.id(),
-        &state,
-        WHAT,
-        &record.outline(),
-        &request.server,
-    )?[..] else {
-        return Err(
-            Refusal::invalid(WHAT, "directories are adopted on one server at a time")
-                .next("--server NAME"),
-        );
-    };
+    let why = "directories are adopted on one server at a time";
+    let server = server_named(member.id(), &state, [WHAT, why], &record, &request.server)?;
     let asked = ControlRequest {
         accept_differences: request.accept_differences,
         ..numbered(

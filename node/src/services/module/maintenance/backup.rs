@@ -9,7 +9,7 @@ use api::v1::{BackupDetailsView, BackupRequest, ChangeReply, ModuleRequest};
 use consensus::state::{ClusterState, MirrorRecord, Note};
 
 use super::documents::Editor;
-use super::{DURATION_S_MAX, WAIT_DEFAULT, is_up};
+use super::{DURATION_S_MAX, WAIT_DEFAULT};
 use crate::core::cluster::backups::{Backup, Backups, Job, Run, Scheduled};
 use crate::core::cluster::maintenance::{JsonDocument as _, utc};
 use crate::daemon::Daemon;
@@ -189,12 +189,7 @@ async fn schedule(
         Line::info(&note.text)
     };
     if !request.dry_run {
-        let editor = Editor {
-            member: &member,
-            what: WHAT,
-            author: &request.author,
-            module: Some(name),
-        };
+        let editor = Editor::new(&member, WHAT, &request.author).noting_in(name);
         editor
             .edit(Some(note), |all: &mut Backups| {
                 let backup = all.modules.entry(record.installation).or_default();
@@ -226,12 +221,7 @@ async fn remove_orphan(
             0,
         )));
     }
-    let editor = Editor {
-        member,
-        what,
-        author: &request.author,
-        module: None,
-    };
+    let editor = Editor::new(member, what, &request.author);
     let note = Note::new("backup_unscheduled", &[], text.clone());
     editor
         .edit(Some(note), |all: &mut Backups| {
@@ -351,7 +341,7 @@ async fn output_of(
     record: &MirrorRecord,
     run: &Run,
 ) -> Vec<String> {
-    if !is_up(&member.state(), run.server()) {
+    if !member.state().is_up(run.server()) {
         return Vec::new();
     }
     let asked = numbered(Verb::BackupOutput, record.name.as_str(), "", true);
@@ -411,12 +401,7 @@ pub(super) async fn cancel(
             record.epoch.0,
         ));
     }
-    let editor = Editor {
-        member: &member,
-        what: WHAT,
-        author: &request.author,
-        module: Some(name),
-    };
+    let editor = Editor::new(&member, WHAT, &request.author).noting_in(name);
     editor
         .edit(None, |all: &mut Backups| {
             let backup = all.modules.entry(record.installation).or_default();

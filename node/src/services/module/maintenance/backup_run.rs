@@ -148,12 +148,7 @@ async fn source_of(daemon: &Daemon, record: &MirrorRecord) -> Option<BackupSourc
 
 impl Runner {
     async fn run(self, author: String, claimed: tokio::sync::oneshot::Sender<Result<(), Refusal>>) {
-        let editor = Editor {
-            member: &self.member,
-            what: NOT_STARTED,
-            author: &author,
-            module: Some(&self.record.name),
-        };
+        let editor = Editor::new(&self.member, NOT_STARTED, &author).noting_in(&self.record.name);
         let claim = self.claim(&editor).await;
         // A claim that has timed out may be committed all the same, so it gets a result too.
         let refused = claim.as_ref().err().map(|it| it.why().to_owned());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use consensus::state::command::{NoteOnModule, WriteDocument};
+use consensus::state::command::NoteOnModule;
 use consensus::state::{ClusterState, Command, ModuleName, Note};
 
 use crate::core::cluster::maintenance::{DaemonRun, JsonDocument};
@@ -24,11 +24,27 @@ pub(crate) struct Editor<'a> {
     pub(crate) member: &'a Arc<Member>,
     pub(crate) what: &'a str,
     pub(crate) author: &'a str,
-    /// The module in whose history the notes appear.
     pub(crate) module: Option<&'a ModuleName>,
 }
 
-impl Editor<'_> {
+impl<'a> Editor<'a> {
+    pub(crate) fn new(member: &'a Arc<Member>, what: &'a str, author: &'a str) -> Editor<'a> {
+        Editor {
+            member,
+            what,
+            author,
+            module: None,
+        }
+    }
+
+    /// Its notes appear in the history of `module`.
+    pub(crate) fn noting_in(self, module: &'a ModuleName) -> Editor<'a> {
+        Editor {
+            module: Some(module),
+            ..self
+        }
+    }
+
     /// Applies `edit` to the newest version. Returns whether that has changed it; only then is `note` recorded.
     pub(crate) async fn edit<D: JsonDocument>(
         &self,
@@ -50,20 +66,10 @@ impl Editor<'_> {
             document.prune(&state);
             let content = serde_json::to_vec(&document)
                 .map_err(|error| Refusal::failed(self.what, chain(error)))?;
-            let (name, replaces, note) = (
-                D::NAME.to_owned(),
-                version(&state),
-                note.clone().filter(|_| self.module.is_none()),
-            );
-            let Err(refusal) = change
-                .make(Command::WriteDocument(WriteDocument {
-                    name,
-                    replaces,
-                    content,
-                    note,
-                }))
-                .await
-            else {
+            let own_note = note.clone().filter(|_| self.module.is_none());
+            let write = state.replacing(D::NAME, content, own_note);
+            let replaces = write.replaces;
+            let Err(refusal) = change.make(Command::WriteDocument(write)).await else {
                 break;
             };
             state = state_for_change(self.member, self.what).await?;

@@ -9,7 +9,7 @@ use consensus::state::{ModuleName, Note, Outline, Wanted};
 use tokio::time::{sleep, timeout};
 
 use super::documents::Editor;
-use super::{is_up, wait_of, window_of};
+use super::{wait_of, window_of};
 use crate::core::cluster::maintenance::{JsonDocument, Maintenance};
 use crate::daemon::Daemon;
 use crate::member::Member;
@@ -28,12 +28,7 @@ pub(super) async fn set(
     let (member, window) = (require_member(daemon, WHAT)?, window_of(WHAT, request)?);
     let (state, record) = newest_outline(&member, WHAT, &request.name).await?;
     let (name, installation) = (&record.name, record.installation);
-    let editor = Editor {
-        member: &member,
-        what: WHAT,
-        author: &request.author,
-        module: Some(name),
-    };
+    let editor = Editor::new(&member, WHAT, &request.author).noting_in(name);
     let reply = |lines: Vec<Line>| Ok(ChangeReply::new(lines, record.epoch.0));
     if request.on {
         let text = format!("{name} is in maintenance ({})", window.summary());
@@ -100,20 +95,17 @@ async fn until_running(
         let Some(record) = state.outline(module) else {
             return Ok(Vec::new());
         };
-        let servers = Vec::from_iter(
-            record
-                .active
-                .iter()
-                .copied()
-                .filter(|it| is_up(&state, *it) && record.wanted_on(*it) == Wanted::Started),
-        );
+        let servers =
+            Vec::from_iter(record.active.iter().copied().filter(|server| {
+                state.is_up(*server) && record.wanted_on(*server) == Wanted::Started
+            }));
         let goal = WaitGoal {
             module,
             servers: &servers,
             until: Until::TakesPart,
         };
         let lost = async {
-            while servers.iter().all(|it| is_up(&member.state(), *it)) {
+            while servers.iter().all(|server| member.state().is_up(*server)) {
                 sleep(POLL_INTERVAL).await;
             }
         };
@@ -131,8 +123,8 @@ async fn until_obeyed(
     record: &Outline,
     request: &MaintenanceRequest,
 ) -> Result<(), Refusal> {
-    let is_pending = |state: &_, server| {
-        is_up(state, server)
+    let is_pending = |state: &consensus::state::ClusterState, server| {
+        state.is_up(server)
             && Maintenance::of(state)
                 .modules
                 .contains_key(&record.installation)

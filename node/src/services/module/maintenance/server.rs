@@ -9,7 +9,7 @@ use consensus::state::command::SetDrained;
 use consensus::state::{ClusterState, Command, Note, Outline, ServerId, Wanted};
 
 use super::documents::Editor;
-use super::{is_up, wait_of, window_of};
+use super::{wait_of, window_of};
 use crate::core::cluster::maintenance::{self, JsonDocument, Maintenance, ServerWindow, Window};
 use crate::core::cluster::upgrade;
 use crate::daemon::Daemon;
@@ -58,9 +58,9 @@ pub(super) async fn set(
     } else {
         member_named(&state, what, &request.name)?
     };
-    if !request.on && !is_up(&state, server) {
+    if !request.on && !state.is_up(server) {
         let mut applied = member.consensus.watch();
-        let rejoined = applied.wait_for(|it| is_up(&it.state, server));
+        let rejoined = applied.wait_for(|it| it.state.is_up(server));
         _ = tokio::time::timeout(REJOIN_MAX, rejoined).await;
         state = state_for_change(&member, what).await?;
     }
@@ -202,7 +202,7 @@ impl Work<'_> {
             };
             if !module.hosts().any(|it| {
                 it != self.server
-                    && is_up(state, it)
+                    && state.is_up(it)
                     && !maintenance::blocks(state, it)
                     && can_serve(it)
             }) {
@@ -270,7 +270,7 @@ impl Work<'_> {
         for module in state.outlines().filter(|it| it.is_on(self.server)) {
             self.unless_cancelled().await?;
             let mut request = self.command(&module);
-            request.wait_s *= u64::from(is_up(&state, self.server));
+            request.wait_s *= u64::from(state.is_up(self.server));
             stop::stop(self.daemon, request).await?;
             self.plan
                 .push(format!("module {}: stopped on {}", module.name, self.name));
@@ -280,7 +280,7 @@ impl Work<'_> {
 
     async fn end(&mut self, state: &ClusterState, recorded: &ServerWindow) -> Result<(), Refusal> {
         let (server, name) = (self.server, self.name.clone());
-        if !is_up(state, server) {
+        if !state.is_up(server) {
             return Err(Refusal::not_now(self.what, format!("{name} is down"))
                 .next(format!("systemctl start sidekick    # on {name}")));
         }
@@ -346,7 +346,7 @@ impl Work<'_> {
             if state
                 .modules
                 .get(&module.name)
-                .is_some_and(|it| !it.in_sync.iter().any(|holder| is_up(&state, *holder)))
+                .is_some_and(|it| !it.in_sync.iter().any(|holder| state.is_up(*holder)))
             {
                 self.plan.push(Line::risk(format!(
                     "{0} waits for the server with the newest copy: skcli module status {0}",
@@ -413,14 +413,9 @@ impl Work<'_> {
         note: Option<Note>,
         edit: impl Fn(&mut Maintenance),
     ) -> Result<(), Refusal> {
-        Editor {
-            member: self.member,
-            what: self.what,
-            author: &self.request.author,
-            module: None,
-        }
-        .edit(note, edit)
-        .await
-        .map(drop)
+        Editor::new(self.member, self.what, &self.request.author)
+            .edit(note, edit)
+            .await
+            .map(drop)
     }
 }

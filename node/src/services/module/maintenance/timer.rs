@@ -7,7 +7,7 @@ use api::peer::v1::Verb;
 use consensus::state::{ClusterState, Outline};
 
 use super::documents::Editor;
-use super::{backup_run, is_up, module};
+use super::{backup_run, module};
 use crate::core::cluster::backups::{Backup, Backups};
 use crate::core::cluster::maintenance::{JsonDocument, Maintenance};
 use crate::daemon::Daemon;
@@ -58,16 +58,11 @@ async fn tend(
     backup: Option<&Backup>,
 ) -> Result<(), Refusal> {
     let (now, installation, author) = (unix_ms(), record.installation, member.author());
-    let editor = Editor {
-        member,
-        what: WHAT,
-        author: &author,
-        module: Some(&record.name),
-    };
+    let editor = Editor::new(member, WHAT, &author).noting_in(&record.name);
     let window = maintenance.modules.get(&installation);
     // Only the clock of a server that runs the application counts.
     let decides =
-        record.active.contains(&member.id()) || !record.active.iter().any(|it| is_up(state, *it));
+        record.active.contains(&member.id()) || !record.active.iter().any(|it| state.is_up(*it));
     if decides && window.is_some_and(|it| it.has_expired(now)) {
         let expire = |all: &mut Maintenance| {
             all.modules

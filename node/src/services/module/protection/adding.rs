@@ -102,7 +102,7 @@ pub(super) async fn add(
             owners: found
                 .owners
                 .iter()
-                .filter(|_| !new.configuration().has_own_accounts())
+                .filter(|_| !new.configuration().has_own_mounts())
                 .cloned()
                 .collect(),
             directories: found

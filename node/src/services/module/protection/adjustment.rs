@@ -249,7 +249,7 @@ impl Adjustment {
     }
 
     fn versions(&self, path: &Path) -> [Option<&Entry>; 2] {
-        [&self.source, &self.target].map(|it| it.has.snapshot.entry(path))
+        [&self.source, &self.target].map(|side| side.has.snapshot.entry(path))
     }
 
     /// The changed lines. They may be secret, so they belong only in the response to an administrator.

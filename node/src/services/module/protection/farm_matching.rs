@@ -31,18 +31,18 @@ impl Cluster {
             )
             .next(format!("skcli module config {module}")));
         }
-        let known = FarmSource::of(&state, module).map(|it| it.server);
-        let is_chosen = |it: &ServerId| {
+        let known = FarmSource::of(&state, module).map(|source| source.server);
+        let is_chosen = |host: &ServerId| {
             if request.from.is_empty() {
-                known == Some(*it)
+                known == Some(*host)
             } else {
-                state.name_of(*it) == request.from
+                state.name_of(*host) == request.from
             }
         };
         let Some(source) = record.hosts().find(is_chosen) else {
             let why = format!(
                 "name the server that has the right files: {}",
-                joined(record.hosts().map(|it| state.name_of(it)))
+                joined(record.hosts().map(|host| state.name_of(host)))
             );
             return Err(Refusal::invalid(WHAT, why)
                 .next(format!("skcli module match {module} --from SERVER")));
@@ -107,7 +107,7 @@ impl Cluster {
             let started = Vec::from_iter(
                 record
                     .hosts()
-                    .filter(|it| known.is_none() && record.active.contains(it)),
+                    .filter(|host| known.is_none() && record.active.contains(host)),
             );
             rollout.record_source(&started).await?;
             let progress = Box::pin(rollout.run(&ours, true)).await;

@@ -15,7 +15,6 @@ use super::proposal::{self, Proposal, Report, WHAT};
 use super::protecting::Order;
 use crate::core::cluster::operation::Step;
 use crate::member::Member;
-use crate::services::module::maintenance::is_up;
 use crate::services::rpc::lookup::member_named;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
@@ -121,7 +120,7 @@ fn other_servers(member: &Member, request: &ProtectRequest) -> Result<Vec<Server
         .next("run the command on the server of the application, and name it in --servers"));
     }
     others.retain(|other| *other != me);
-    match others.iter().find(|other| !is_up(&state, **other)) {
+    match others.iter().find(|other| !state.is_up(**other)) {
         _ if others.is_empty() => {
             Err(Refusal::not_now(WHAT, "a farm needs a second server").next("skcli cluster token"))
         }

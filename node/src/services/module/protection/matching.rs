@@ -166,10 +166,9 @@ pub(super) async fn run(
         false => LoginPlan::default(),
     };
     steps.extend(logins::steps(&people, &adjustment.target.name));
-    let new_servers =
-        Vec::from_iter(servers.into_iter().filter(|it| {
-            wanted.matching.follows && is_whole && is_unmatched(&state, &record, *it)
-        }));
+    let new_servers = Vec::from_iter(servers.into_iter().filter(|server| {
+        wanted.matching.follows && is_whole && is_unmatched(&state, &record, *server)
+    }));
     steps.extend(
         new_servers
             .iter()

@@ -243,11 +243,11 @@ fn risks(application: &Application, adjustment: &Adjustment, address: Option<IpA
     lines
 }
 
-/// The directory that the standby creates, with its owner's account, for a `replicated` one. An application with accounts of its own has no such owner.
+/// The directory that the standby creates, with its owner's account, for a `replicated` one. An application with its own mounts has no such account.
 pub(super) fn to_create(replicated: &Path, configuration: &Configuration) -> PathBuf {
     replicated
         .parent()
-        .filter(|_| configuration.has_own_accounts())
+        .filter(|_| configuration.has_own_mounts())
         .unwrap_or(replicated)
         .to_owned()
 }

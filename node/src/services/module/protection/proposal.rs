@@ -86,10 +86,10 @@ pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &st
         (!found.units.is_empty())
             .then(|| format!("units, in start order: {}", joined(&found.units))),
     );
-    lines.extend(found.compose.iter().map(|it| {
+    lines.extend(found.compose.iter().map(|compose| {
         format!(
             "containers, in {}: {}",
-            it.engine.name(),
+            compose.engine.name(),
             joined(&found.needs.names)
         )
     }));
@@ -110,17 +110,17 @@ pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &st
                 .map(|(why, paths)| format!("{label}: {} ({why})", joined(paths))),
         );
     }
-    lines.extend(found.matching.required.iter().map(|it| {
+    lines.extend(found.matching.required.iter().map(|program| {
         format!(
             "local: {} (a program that is too large to compare; update it on both servers)",
-            it.display()
+            program.display()
         )
     }));
     let open = found
         .ports(address)
         .into_iter()
-        .filter(|it| it.1 == Reach::Everywhere)
-        .map(|it| it.0);
+        .filter(|(_, reach)| *reach == Reach::Everywhere)
+        .map(|(port, _)| port);
     let probes = found
         .probes(address)
         .into_iter()
@@ -138,7 +138,7 @@ pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &st
     lines.extend(
         lists
             .iter()
-            .filter(|it| !it.1.is_empty())
+            .filter(|(_, list)| !list.is_empty())
             .map(|(label, list)| format!("{label}: {list}")),
     );
     lines.extend(found.host_name.iter().map(|(name, why)| format!("host name: {name} on both servers ({why}); run its tools with: skcli module exec {module} -- COMMAND")));
@@ -190,13 +190,17 @@ pub(super) async fn discover(
 
 /// The paths of `--dir`, `--file` and `--local`.
 pub(super) fn absolute(lists: [&Vec<String>; 3]) -> Result<[Vec<PathBuf>; 3], Refusal> {
-    if let Some(path) = lists.into_iter().flatten().find(|it| !it.starts_with('/')) {
+    if let Some(path) = lists
+        .into_iter()
+        .flatten()
+        .find(|path| !path.starts_with('/'))
+    {
         return Err(
             Refusal::invalid(WHAT, format!("{path:?} is not an absolute path"))
                 .next("repeat the command with the full path"),
         );
     }
-    Ok(lists.map(|it| it.iter().map(PathBuf::from).collect()))
+    Ok(lists.map(|list| list.iter().map(PathBuf::from).collect()))
 }
 
 pub(super) fn discovery_of(request: &ProtectRequest) -> Result<Discover, Refusal> {
@@ -247,12 +251,12 @@ pub(super) fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Re
         state
             .members
             .values()
-            .filter(|it| it.kind == MemberKind::Server && it.id != member.id()),
+            .filter(|other| other.kind == MemberKind::Server && other.id != member.id()),
     );
     match Vec::from_iter(
         others
             .iter()
-            .filter(|it| name.is_empty() || it.name.as_str() == name),
+            .filter(|other| name.is_empty() || other.name.as_str() == name),
     )[..]
     {
         _ if member.identity.kind != MemberKind::Server => {
@@ -272,7 +276,7 @@ pub(super) fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Re
             WHAT,
             format!(
                 "the standby must be one of: {}",
-                joined(others.iter().map(|it| &it.name))
+                joined(others.iter().map(|other| &other.name))
             ),
         )
         .next("repeat the command with --standby SERVER")),

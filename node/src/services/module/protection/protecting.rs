@@ -10,7 +10,7 @@ use std::sync::Arc;
 use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, InstallRequest, ModuleRequest, ProtectReply, ProtectRequest};
 use consensus::state::{ClusterState, ModuleName, Outline, Wanted};
-use module::{Configuration, Mode};
+use module::Configuration;
 use operations::Runner;
 
 use super::proposal::{Proposal, Report, WHAT};
@@ -223,7 +223,11 @@ impl Order {
         // An interrupted run has not seen the application start.
         if let [standby] = &View::of(state, &record.name, me).others[..]
             && standby.is_unfilled
-            && self.request.vm.is_empty()
+            && !cluster
+                .package(WHAT, record)
+                .await?
+                .configuration()
+                .has_memory()
             && !dry_run
         {
             start::start(&cluster.daemon, cluster.on("")).await?;

@@ -26,14 +26,14 @@ use crate::member::Member;
 use crate::security::ServerSecret;
 use crate::services::module::control;
 use crate::services::module::maintenance::documents::Editor;
-use crate::services::module::maintenance::is_up;
 use crate::services::restriction;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 use crate::shell::task::backup_directory;
 
 pub(super) const WHAT: &str = "the files did not reach all servers";
-/// The kind of a refusal after the application has rejected the settings. Trying them again would only harm a further server.
+/// The kind of a refusal after a server has failed to load the settings. They may also be why it no longer responds, so no further server
+/// gets them.
 const REJECTED: &str = "settings_rejected";
 
 pub(in crate::services) struct Rollout {
@@ -136,7 +136,7 @@ impl Rollout {
             .into_iter()
             .flat_map(|it| it.servers.keys().copied());
         let mut targets =
-            Vec::from_iter(hosts.filter(|it| *it != self.source && is_up(&state, *it)));
+            Vec::from_iter(hosts.filter(|host| *host != self.source && state.is_up(*host)));
         targets.sort_by_key(|it| is_held(&state, &self.module, *it));
         targets
     }
@@ -191,10 +191,9 @@ impl Rollout {
         let settings = ours.settings_digest();
         let rejected =
             FarmSource::of(&self.member.state(), &self.module).and_then(|it| it.rejected);
-        match rejected
-            .clone()
-            .filter(|it| it.settings == settings && progress.is_behind && !self.replaces())
-        {
+        match rejected.clone().filter(|rejected| {
+            rejected.settings == settings && progress.is_behind && !self.replaces()
+        }) {
             Some(it) => progress.obstacle = Some(Refusal::not_now(WHAT, it.why).next(it.next)),
             None if copies_settings => {
                 let result = Box::pin(self.roll_out_settings(ours, ready, &mut progress)).await;
@@ -456,15 +455,14 @@ impl Rollout {
             .apply(&self.member, WHAT, module, Vec::new())
             .await?;
         if let Err(refusal) = self.load(target, ours, theirs, expected).await {
-            if !refusal.has_kind(REJECTED) {
-                return Err(refusal);
-            }
             if self.on(target, undo).await.is_err() {
-                return Err(refusal);
+                return Err(refusal.kind(REJECTED));
             }
             // If the application has exited, its module starts it again.
             let _ = self.on(target, Reload(module.to_owned())).await;
-            return Err(refusal.also("its former settings are restored"));
+            return Err(refusal
+                .kind(REJECTED)
+                .also("its former settings are restored"));
         }
         steps.extend(
             (!theirs.running.units.is_empty()).then(|| format!("{name} has loaded the settings")),
@@ -510,10 +508,6 @@ impl Rollout {
             Box::pin(loaded)
                 .await
                 .map_err(|refusal: Refusal| {
-                    // A server that does not respond says nothing about the settings.
-                    if refusal.is_unavailable() {
-                        return refusal;
-                    }
                     let why = format!("the settings have failed on {name} ({})", refusal.why());
                     let (next, source) = (refusal.next_command(), self.member.name_of(self.source));
                     Refusal::not_now(WHAT, why).kind(REJECTED).next(format!(
@@ -556,12 +550,7 @@ impl Rollout {
                 rejected: None,
             }));
         };
-        let editor = Editor {
-            member: &self.member,
-            what: WHAT,
-            author: &self.author,
-            module: None,
-        };
+        let editor = Editor::new(&self.member, WHAT, &self.author);
         editor.edit(None, edit).await.map(drop)
     }
 

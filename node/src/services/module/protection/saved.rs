@@ -9,7 +9,6 @@ use protect::files::saved::{ListSaved, RestoreSaved};
 use super::copying::{chosen_paths, paths};
 use crate::daemon::Daemon;
 use crate::services::access::note_on_module;
-use crate::services::module::maintenance::is_up;
 use crate::services::rpc::lookup::{member_named, newest_outline, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
@@ -22,7 +21,7 @@ pub(super) async fn list(daemon: &Daemon, request: &SavedRequest) -> Result<Save
     let (paths, mut view) = (chosen_paths(WHAT, &request.files)?, SavedView::default());
     for server in outline.hosts() {
         let name = state.name_of(server);
-        if !is_up(&state, server) {
+        if !state.is_up(server) {
             view.unreachable.push(name);
             continue;
         }

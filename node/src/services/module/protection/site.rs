@@ -98,12 +98,7 @@ impl Cluster {
         note: Option<Note>,
         change: impl Fn(&mut Maintenance),
     ) -> Result<(), Refusal> {
-        let editor = Editor {
-            member: &self.member,
-            what: UNFINISHED,
-            author: &self.author,
-            module: None,
-        };
+        let editor = Editor::new(&self.member, UNFINISHED, &self.author);
         editor.edit(note, change).await.map(drop)
     }
 

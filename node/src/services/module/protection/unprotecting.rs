@@ -18,7 +18,7 @@ use crate::daemon::Daemon;
 use crate::membership::leave;
 use crate::services::cluster::join::host_name;
 use crate::services::module::control::copy_check;
-use crate::services::module::maintenance::{backup, is_up};
+use crate::services::module::maintenance::backup;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_state, require_member};
@@ -94,7 +94,7 @@ struct Outcome {
 }
 
 fn of_farm(state: &ClusterState, record: &Outline, me: ServerId) -> Outcome {
-    let (up, down): (Vec<_>, Vec<_>) = record.hosts().partition(|host| is_up(state, *host));
+    let (up, down): (Vec<_>, Vec<_>) = record.hosts().partition(|host| state.is_up(*host));
     let mut remainder = Vec::from_iter(risk_of_addresses(&record.addresses, "one of the servers"));
     remainder.extend(down.into_iter().map(|host| {
         Line::advice(format!(
@@ -165,9 +165,9 @@ fn risk_of_addresses(addresses: &[IpAddr], server: &str) -> Option<Line> {
 
 /// The server with the newest data; `None` if the module has never run.
 fn keeper(state: &ClusterState, record: &MirrorRecord) -> Result<Option<ServerId>, Refusal> {
-    let last = last_primary(state, record).filter(|it| record.in_sync.contains(it));
+    let last = last_primary(state, record).filter(|last| record.in_sync.contains(last));
     match record.primary.or(last).or(record.in_sync.first().copied()) {
-        Some(server) if !is_up(state, server) => Err(Refusal::not_now(
+        Some(server) if !state.is_up(server) => Err(Refusal::not_now(
             WHAT,
             format!("{} has the newest data, and is down", state.name_of(server)),
         )

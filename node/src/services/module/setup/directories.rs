@@ -83,9 +83,7 @@ impl DirectoryChange {
                     .next(format!("skcli module config {name} --export DIRECTORY")));
             }
         }
-        let are_up = record
-            .hosts()
-            .all(|it| state.members.get(&it).is_some_and(|it| !it.is_down));
+        let are_up = record.hosts().all(|host| state.is_up(host));
         let is_mirrored = record.primary.is_some()
             && record
                 .hosts()
@@ -155,12 +153,7 @@ impl DirectoryChange {
                 .await
                 .map(|()| plan);
         };
-        let editor = Editor {
-            member: &member,
-            what: WHAT,
-            author: &author,
-            module: Some(name),
-        };
+        let editor = Editor::new(&member, WHAT, &author).noting_in(name);
         let marked = editor
             .edit(None, |all: &mut Maintenance| {
                 _ = all.restarts.insert(installation, own_run(&member))

@@ -101,7 +101,7 @@ async fn ask(
     };
     let (state, mut asked) = (member.state(), Vec::new());
     for server in servers {
-        if *server != member.id() && state.members.get(server).is_some_and(|it| !it.is_down) {
+        if *server != member.id() && state.is_up(*server) {
             asked.push(preflight::check_there(member, what, &request, *server));
         }
     }

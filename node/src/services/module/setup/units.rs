@@ -31,10 +31,7 @@ pub(crate) async fn disable(
         }
     }
     let mut lines = Plan::default();
-    for server in record
-        .hosts()
-        .filter(|id| state.members.get(id).is_some_and(|it| !it.is_down))
-    {
+    for server in record.hosts().filter(|id| state.is_up(*id)) {
         let asked = ControlRequest {
             units: request.units.clone(),
             ..numbered(

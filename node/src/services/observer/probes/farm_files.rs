@@ -32,7 +32,7 @@ const PAUSE_FACTOR: u32 = 30;
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
 /// A rollout that keeps failing takes at most this part of the time, because other changes wait for it.
 const RETRY_FACTOR: u32 = 4;
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(1800);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
 pub(super) async fn keep_following(mut subject: Subject) {
     let (mut written, mut source) = (BTreeSet::new(), Source::default());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::peer::v1::{ModuleTestResults, ProbeOutcome, TestResults};
-use consensus::state::command::{NoteOnModule, WriteDocument};
+use consensus::state::command::NoteOnModule;
 use consensus::state::{Command, ModuleName, Note, ServerId};
 use prost::Message as _;
 use tokio::time::Instant;
@@ -231,12 +231,7 @@ async fn record_once(
                 .any(|other| other.installation == it.installation && other.name != *module)
         });
         modules.push(results);
-        let write = WriteDocument {
-            name: TEST_RESULTS.to_owned(),
-            replaces: state.documents.get(TEST_RESULTS).map_or(0, |it| it.version),
-            content: TestResults { modules }.encode_to_vec(),
-            note: None,
-        };
+        let write = state.replacing(TEST_RESULTS, TestResults { modules }.encode_to_vec(), None);
         change.make(Command::WriteDocument(write)).await?;
     }
     if let Some(note) = note {

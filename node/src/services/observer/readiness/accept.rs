@@ -5,7 +5,6 @@ use std::sync::Arc;
 use api::console::v1::{AcceptRequest, Acceptance, Acceptances, Trouble};
 use api::plan::Line;
 use api::v1::ChangeReply;
-use consensus::state::command::WriteDocument;
 use consensus::state::{ClusterState, Command, DOCUMENT_BYTES_MAX, Note};
 use prost::Message as _;
 
@@ -34,15 +33,7 @@ pub(crate) async fn accept(
     }
     let done = vec![note.text.clone()];
     let mut change = VerbChange::new(member, WHAT, &asked.author, asked.dry_run).awaited();
-    let write = WriteDocument {
-        name: ACCEPTANCES.to_owned(),
-        replaces: state
-            .documents
-            .get(ACCEPTANCES)
-            .map_or(0, |each| each.version),
-        content,
-        note: Some(note),
-    };
+    let write = state.replacing(ACCEPTANCES, content, Some(note));
     change.make(Command::WriteDocument(write)).await?;
     let mut lines = change.lines_or(done);
     if asked.dry_run && !asked.revoke {

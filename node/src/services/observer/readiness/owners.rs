@@ -96,15 +96,10 @@ async fn record(
         return Ok(());
     }
     let author = member.author();
-    Editor {
-        member,
-        what: WHAT,
-        author: &author,
-        module: None,
-    }
-    .edit(None, report)
-    .await
-    .map(drop)
+    Editor::new(member, WHAT, &author)
+        .edit(None, report)
+        .await
+        .map(drop)
 }
 
 fn assigned_numbers(daemon: &Daemon, mirror: &MirrorRecord) -> BTreeSet<OwnerId> {

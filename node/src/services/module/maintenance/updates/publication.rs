@@ -166,12 +166,7 @@ pub(super) async fn publish(
 
 async fn write(member: &Arc<Member>, change: impl Fn(&mut Maintenance)) -> anyhow::Result<()> {
     let author = member.author();
-    let editor = Editor {
-        member,
-        what: WHAT,
-        author: &author,
-        module: None,
-    };
+    let editor = Editor::new(member, WHAT, &author);
     let written = async { editor.edit(None, change).await };
     written
         .await

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::Subject;
+use crate::agent::Report;
 use crate::modules::probe_table::Run;
 use crate::services::module::protection::containers::supply;
 use crate::services::observer::checked::AGE_MAX;
@@ -124,7 +125,7 @@ impl ContainerCheck {
     pub(in super::super) async fn renew(
         &mut self,
         subject: &Subject,
-        report: &crate::agent::Report,
+        report: &Report,
         run: Run,
         is_urgent: bool,
     ) -> Option<ContainerProbes> {
