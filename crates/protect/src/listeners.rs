@@ -12,8 +12,8 @@ use crate::processes::{self, Process};
 use crate::systemd::{Systemd, is_among};
 use crate::{Result, databases, profile};
 
-/// A port of another protocol is left alone for this long, because servers such as SSH penalize probes.
-const RETRY_AFTER: Duration = Duration::from_secs(600);
+/// The longest pause between two probes of a port that has not spoken the protocol.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// A silent port costs 3 s.
 const PORTS_TRIED_MAX: usize = 4;
 
@@ -23,8 +23,21 @@ pub struct Listeners {
     units: Vec<String>,
     /// The ports that its checkers name.
     checked: Vec<u16>,
-    /// When each port was last found not to speak the protocol of the checker for the first port.
-    rejected: BTreeMap<(u16, u16), Instant>,
+    /// For the port of a checker, each other port that has not spoken its protocol.
+    rejected: BTreeMap<(u16, u16), Rejected>,
+}
+
+/// The first and the last of consecutive probes in which a port has not spoken a protocol.
+struct Rejected {
+    first: Instant,
+    last: Instant,
+}
+
+impl Rejected {
+    /// The pauses grow, because a server may listen long before it responds, while servers such as SSH penalize frequent probes.
+    fn is_due(&self, now: Instant) -> bool {
+        now - self.last >= (self.last - self.first).min(PAUSE_MAX)
+    }
 }
 
 impl Listeners {
@@ -71,18 +84,40 @@ impl Listeners {
         }
         let others = own.iter().filter(|process| spoken_by(process).is_none());
         let mut candidates = self.unchecked(others, port);
-        self.rejected.retain(|_, at| at.elapsed() < RETRY_AFTER);
-        candidates.retain(|address| !self.rejected.contains_key(&(port, address.port())));
         candidates.dedup_by_key(|address| address.port());
-        for address in candidates.into_iter().take(PORTS_TRIED_MAX) {
-            if profile::probe_protocol(reachable(address)).and_then(ProbeProtocol::named)
+        let speaks = |address| {
+            profile::probe_protocol(reachable(address)).and_then(ProbeProtocol::named)
                 == Some(protocol)
-            {
-                return Ok(vec![address]);
+        };
+        let found = self.first_speaking(port, &candidates, Instant::now(), speaks);
+        Ok(Vec::from_iter(found))
+    }
+
+    /// The first of `candidates` that is due for a probe and `speaks` the protocol of the checker for `port`.
+    fn first_speaking(
+        &mut self,
+        port: u16,
+        candidates: &[SocketAddr],
+        now: Instant,
+        speaks: impl Fn(SocketAddr) -> bool,
+    ) -> Option<SocketAddr> {
+        let is_open = |other| candidates.iter().any(|address| address.port() == other);
+        self.rejected
+            .retain(|(checked, other), _| *checked != port || is_open(*other));
+        let due = Vec::from_iter(candidates.iter().copied().filter(|address| {
+            let rejected = self.rejected.get(&(port, address.port()));
+            rejected.is_none_or(|rejected| rejected.is_due(now))
+        }));
+        for address in due.into_iter().take(PORTS_TRIED_MAX) {
+            let key = (port, address.port());
+            let earlier = self.rejected.remove(&key);
+            if speaks(address) {
+                return Some(address);
             }
-            self.rejected.insert((port, address.port()), Instant::now());
+            let first = earlier.map_or(now, |rejected| rejected.first);
+            self.rejected.insert(key, Rejected { first, last: now });
         }
-        Ok(Vec::new())
+        None
     }
 
     /// The TCP listeners of `processes` that no checker but the one for `port` names. Those for other machines come first.
@@ -113,5 +148,53 @@ fn reachable(listener: SocketAddr) -> SocketAddr {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, listener.port()).into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, listener.port()).into(),
         IpAddr::V4(_) | IpAddr::V6(_) => listener,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    /// Searches every 30 s for an hour. Returns the second and the port of each probe.
+    fn probes(ports: &[u16], speaks: impl Fn(u64, u16) -> bool) -> Vec<(u64, u16)> {
+        let mut listeners = Listeners {
+            root: PathBuf::new(),
+            units: Vec::new(),
+            checked: vec![80],
+            rejected: BTreeMap::new(),
+        };
+        let address = |port: &u16| SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
+        let candidates = Vec::from_iter(ports.iter().map(address));
+        let (start, probes) = (Instant::now(), RefCell::new(Vec::new()));
+        (0..3600).step_by(30).find_map(|second| {
+            let now = start + Duration::from_secs(second);
+            listeners.first_speaking(80, &candidates, now, |address| {
+                probes.borrow_mut().push((second, address.port()));
+                speaks(second, address.port())
+            })
+        });
+        probes.into_inner()
+    }
+
+    #[test]
+    fn regression_a_server_that_listens_before_it_responds_is_found_soon() {
+        let probes = probes(&[8081], |second, _| second >= 45);
+        assert_eq!(probes.last(), Some(&(60, 8081)));
+    }
+
+    #[test]
+    fn a_port_of_another_protocol_is_probed_less_and_less_often() {
+        let probes = probes(&[22], |_, _| false);
+        let seconds = Vec::from_iter(probes.iter().map(|(second, _)| *second));
+        let expected = [0, 30, 60, 120, 240, 480, 960, 1560, 2160, 2760, 3360];
+        assert_eq!(seconds, expected);
+    }
+
+    #[test]
+    fn ports_of_other_protocols_do_not_hide_a_later_one() {
+        let probes = probes(&[21, 22, 23, 25, 8081], |_, port| port == 8081);
+        assert_eq!(probes.last(), Some(&(90, 8081)));
     }
 }
