@@ -124,6 +124,7 @@ impl FarmAgent {
         else {
             return Ok(None);
         };
+        uninstall::clear_earlier(member, module, installation).await?;
         let (module_dir, scripts) = (member.module_dir(module)?, member.paths.scripts(module));
         blocking(move || std::fs::create_dir_all(scripts)).await?;
         let version = Version::in_force(&state, &record);

@@ -8,10 +8,15 @@ use fs_mirror::copy::{FormerCopy, Freshness};
 use fs_mirror::{ASIDE_BELOW_STATE, CopyGroup, Epoch, is_state_of_directory};
 
 use consensus::state::{MirrorRecord, ModuleName, ServerId};
+use store::StateFile;
 
 use super::app::scripts::Application;
 use crate::member::Member;
+use crate::modules::covered::CoveredList;
 use crate::shell::blocking::blocking;
+
+/// Has the number of the installation to which the state of a module belongs.
+const INSTALLATION_FILE: &str = "installation";
 
 /// What the directories of `me` would have to remember of `record`. `None`: the module was never started, so an earlier note still holds.
 pub(super) fn former_copy(record: &MirrorRecord, me: ServerId) -> Option<FormerCopy> {
@@ -46,12 +51,40 @@ pub(super) async fn remove(member: &Member, module: &ModuleName, application: &A
     tracing::info!(%module, "module removed from this server");
 }
 
+/// Makes the state of `module` on this server that of `installation`. An earlier installation has left its own if this server was down when
+/// it was uninstalled, or could not open its copy.
+pub(super) async fn clear_earlier(
+    member: &Member,
+    module: &ModuleName,
+    installation: u64,
+) -> io::Result<()> {
+    let directory = member.paths.module(module);
+    let covered = CoveredList::of(&member.paths, module);
+    blocking(move || {
+        let file = StateFile::new(directory.join(INSTALLATION_FILE));
+        match file.parse::<u64>()? {
+            Some(stored) if stored >= installation => return Ok(()),
+            Some(_) => {
+                covered.release();
+                remove_all_but_aside(&directory)?;
+            }
+            // A new directory, or one from before release 0.5.
+            None => {}
+        }
+        fs::create_dir_all(&directory)?;
+        file.write(installation.to_string())
+    })
+    .await
+}
+
 /// Empties the module's directory, and removes it unless a force has set files aside there: they may be all that is left of
 /// acknowledged writes, and only an operator gives them up.
 fn remove_all_but_aside(directory: &Path) -> io::Result<()> {
     let mut keeps_aside = false;
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
+    let mut entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
+    // After an interruption, that file shows whose state is left.
+    entries.sort_by_key(|entry| entry.file_name() == INSTALLATION_FILE);
+    for entry in entries {
         if entry.file_name() == ASIDE_BELOW_STATE {
             keeps_aside = true;
             tracing::warn!(

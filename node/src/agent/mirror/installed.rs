@@ -22,6 +22,7 @@ use crate::agent::checks::remote::AskServer;
 use crate::agent::checks::runner::CheckRunner;
 use crate::agent::heart::HeartWords;
 use crate::agent::reconfigure::Reconfiguring;
+use crate::agent::uninstall;
 use crate::member::Member;
 use crate::modules::covered::status_of;
 use crate::modules::packages;
@@ -86,6 +87,7 @@ impl Installed {
             return Err(NotReady::Unfinished(module.clone()));
         }
         let installation = record.installation;
+        uninstall::clear_earlier(member, module, installation).await?;
         let module_dir = member.module_dir(module)?;
         let (package, unpacked) = packages::unpacked(member, module, &record.package).await?;
         let configuration = package.configuration().clone();

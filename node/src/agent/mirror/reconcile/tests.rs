@@ -201,6 +201,27 @@ async fn the_agent_ends_with_its_module_and_removes_its_state() {
     rig.member.consensus.clone().shutdown().await;
 }
 
+/// Goal: a server that has missed an uninstallation does not apply the state of that module to the next one of the same name.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and FUSE"]
+async fn regression_a_new_installation_does_not_inherit_the_state_of_a_former_one() {
+    let rig = Rig::new("").await;
+    let (member, module) = (Arc::clone(&rig.member), name());
+    let (former, note) = (
+        rig.record().installation,
+        member.paths.module(&module).join("led-last"),
+    );
+    fs::write(&note, "1").unwrap();
+    let stored = fs::read_to_string(note.with_file_name("installation")).unwrap();
+    assert_eq!(stored, former.to_string());
+    for (installation, is_kept) in [(former, true), (former - 1, true), (former + 1, false)] {
+        let cleared = uninstall::clear_earlier(&member, &module, installation);
+        cleared.await.unwrap();
+        assert_eq!(note.exists(), is_kept, "{installation}");
+    }
+    member.consensus.clone().shutdown().await;
+}
+
 /// An agent whose loop the test turns. No timer wakes it while all goes well, so an event that does not arrive fails the test.
 struct Rig {
     agent: MirrorAgent,
