@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use api::plan::Kind;
 use api::v1::{
     AddPathsRequest, ChangeReply, CoverageRequest, Explained, ListServicesRequest, MatchRequest,
-    ModuleState, ModuleStateRequest, ProtectRequest, Quality, RestoreFilesRequest, SavedRequest,
-    UnprotectRequest,
+    ModuleState, ModuleStateRequest, ProtectRequest, Quality, ReintegrationReply,
+    RestoreFilesRequest, SavedRequest, UnprotectRequest,
 };
 
 use crate::args::cluster::Sure;
@@ -24,6 +24,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const FIRST_CHECKS_MAX: Duration = Duration::from_secs(30);
 /// A standby that shows no sync for this long needs an operator.
 const STALL_MAX: Duration = Duration::from_secs(60);
+/// So does one whose sync has been interrupted this often without getting further.
+const FRUITLESS_ATTEMPTS_MAX: u64 = 10;
 
 pub(crate) async fn protect(
     args: &Protect,
@@ -284,6 +286,25 @@ async fn list(daemon: &DaemonClient, output: &Output) -> Result<u8, Failure> {
     )
 }
 
+/// The furthest that a sync has got.
+#[derive(Default)]
+struct Furthest {
+    percent: Option<u64>,
+    /// How often it had been interrupted by then.
+    interruptions: u64,
+}
+
+impl Furthest {
+    /// Notes `progress`, and returns true if the sync keeps failing at the same place.
+    fn is_stuck(&mut self, progress: &ReintegrationReply) -> bool {
+        let percent = Some(progress.percent.unwrap_or(0));
+        if percent > self.percent {
+            (self.percent, self.interruptions) = (percent, progress.interruptions);
+        }
+        progress.interruptions >= self.interruptions + FRUITLESS_ATTEMPTS_MAX
+    }
+}
+
 async fn wait_for_sync(
     module: &str,
     daemon: &DaemonClient,
@@ -291,6 +312,7 @@ async fn wait_for_sync(
 ) -> Result<(), Failure> {
     let (mut client, mut active_at, mut show_at) =
         (daemon.module().await?, Instant::now(), Instant::now());
+    let mut furthest = Furthest::default();
     loop {
         let state = answer(
             0,
@@ -306,17 +328,17 @@ async fn wait_for_sync(
         {
             return Ok(());
         }
-        if let Some(line) = state
-            .servers
-            .iter()
-            .find_map(render::protect::sync_progress)
-        {
+        let mut servers = state.servers.iter();
+        let is_stuck = (servers.clone())
+            .filter_map(|server| server.reintegration.as_ref())
+            .any(|progress| furthest.is_stuck(progress));
+        if !is_stuck && let Some(line) = servers.find_map(render::protect::sync_progress) {
             active_at = Instant::now();
             if active_at >= show_at {
                 show_at = active_at + PROGRESS_INTERVAL;
                 output.progress(&line)?;
             }
-        } else if active_at.elapsed() >= STALL_MAX {
+        } else if is_stuck || active_at.elapsed() >= STALL_MAX {
             let explained = Explained {
                 what: format!("module {module} is installed, but its standby is not in sync"),
                 why: Vec::from_iter(
@@ -335,5 +357,28 @@ async fn wait_for_sync(
             });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn regression_a_sync_that_keeps_failing_at_the_same_place_is_stuck() {
+        let mut furthest = Furthest::default();
+        for (percent, interruptions, is_stuck) in [
+            (None, 40, false),
+            (Some(3), 49, false),
+            (Some(0), 58, false),
+            (Some(3), 59, true),
+        ] {
+            let progress = ReintegrationReply {
+                percent,
+                interruptions,
+                ..ReintegrationReply::default()
+            };
+            assert_eq!(furthest.is_stuck(&progress), is_stuck, "{progress:?}");
+        }
     }
 }

@@ -12,5 +12,5 @@ mod workload;
 
 pub use runner::{Memory, Runner, UNFINISHED};
 pub use site::{Call, Site};
-pub use steps::{Preparation, Target};
+pub use steps::{Preparation, Target, journal_of};
 pub use workload::Workload;

@@ -194,13 +194,19 @@ impl<S: Site> Runner<S> {
 
     async fn start_in_farm(&self, server: ServerId) -> Result<(), Refusal> {
         self.site.call(server, Call::Start).await?;
-        self.site.call(server, Call::AwaitFarm).await?;
-        self.closed_ports(server).await?.map_or(Ok(()), |ports| {
-            let name = self.site.name_of(server);
-            let why = format!("on {name}, the application has not opened these ports: {ports}");
-            let next = format!("skcli module log {}    # on {name}", self.module);
-            Err(Refusal::failed(UNFINISHED, why).next(next))
-        })
+        let name = self.site.name_of(server);
+        let why = match self.site.call(server, Call::AwaitFarm).await {
+            Err(refusal) => refusal.why().to_owned(),
+            Ok(_) => match self.closed_ports(server).await? {
+                Some(ports) => {
+                    format!("on {name}, the application has not opened these ports: {ports}")
+                }
+                None => return Ok(()),
+            },
+        };
+        // The undo removes the module, and with it `skcli module log`.
+        let journal = journal_of(&self.site.configuration().await?.units.names);
+        Err(Refusal::failed(UNFINISHED, why).next(format!("{journal}    # on {name}")))
     }
 
     async fn block(&self, peer: ServerId) -> Result<(), Refusal> {
@@ -264,6 +270,18 @@ impl<S: Site> Runner<S> {
         }
         Ok(())
     }
+}
+
+/// The command that shows the output of `units`, and of the instances that they start.
+pub fn journal_of(units: &[String]) -> String {
+    let patterns = units
+        .iter()
+        .map(|unit| format!("--unit={}*", module::unit_stem(unit)));
+    let words = ["journalctl", "-e"]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(patterns);
+    module::shell_words(&Vec::from_iter(words))
 }
 
 /// A plan never resumes at a step that needs its [`Preparation`].

@@ -185,6 +185,22 @@ fn an_application_that_fails_as_a_module_runs_as_before() {
 }
 
 #[test]
+fn regression_the_advice_after_an_undone_farm_needs_no_module() {
+    let mut world = World::new(Kind::Farm);
+    world.servers[2].fails_as_module = true;
+    let (preparation, shared) = (world.preparation(), RefCell::new(world));
+    let plan = Operation::new("protect", "root", id(0), None, Step::PROTECT_FARM);
+    let mut runner = Runner::new(Fake(&shared), &"shop".parse().unwrap(), plan);
+    runner.memory.preparation = Some(preparation);
+    runner.run(false).now_or_never().unwrap().unwrap();
+    let cause = runner.memory.cause.unwrap();
+    assert_eq!(
+        cause.next_command(),
+        "journalctl -e '--unit=shop*'    # on s3"
+    );
+}
+
+#[test]
 fn unprotect_ends_released_or_protected() {
     for kind in KINDS {
         suffer(

@@ -88,6 +88,11 @@ impl Process {
             .collect()
     }
 
+    /// The daemon starts its children through `/proc/self/exe`, so the kernel names them `exe`.
+    fn is_sidekick(&self) -> bool {
+        self.name == "sknode" || self.name == "exe" && self.arguments()[0] == "sknode"
+    }
+
     /// The numbers in these lines of its status, such as `Uid:`.
     pub(crate) fn ids(&self, fields: &[&str]) -> BTreeSet<u32> {
         let status = self.read("status");
@@ -222,7 +227,7 @@ pub(crate) fn require_unused(
     let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
     for process in processes
         .iter()
-        .filter(|it| !is_among(&it.unit, units) && it.name != "sknode")
+        .filter(|it| !is_among(&it.unit, units) && !it.is_sidekick())
     {
         let current = process
             .link("cwd")

@@ -252,6 +252,11 @@ impl Operation {
         }
     }
 
+    /// True if `step` is the first one that has not succeeded.
+    pub fn is_at(&self, step: Step) -> bool {
+        self.steps.first() == Some(&step)
+    }
+
     /// True if only its next step starts the application again.
     pub fn holds_application(&self, view: &View) -> bool {
         matches!(

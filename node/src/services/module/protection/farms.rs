@@ -87,7 +87,7 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
             risks: risks(&found, order.address),
             undone: "the farm was not created",
             remains: format!(
-                "the application runs on {here} as before; the other servers keep the copied files"
+                "the application runs on {here} as before; the other servers keep the copied files, and have their own in /var/lib/sidekick/replaced"
             ),
             diagnosis: None,
         },

@@ -8,7 +8,7 @@ use api::plan::{Line, Plan};
 use api::v1::ProtectRequest;
 use consensus::state::ServerId;
 use module::Configuration;
-use operations::{Preparation, Target};
+use operations::{Preparation, Target, journal_of};
 use protect::accounts::Renumber;
 use protect::application::{Application, Reach};
 use protect::compose::Stack;
@@ -22,7 +22,6 @@ use super::adjustment::{
 };
 use super::proposal::{self, Proposal, Report, WHAT};
 use super::protecting::Order;
-use super::site::journal_of;
 use super::{coverage, joined, logins};
 use crate::core::cluster::operation::Step;
 use crate::core::replication::amounts::size;

@@ -252,7 +252,9 @@ impl Order {
 }
 
 async fn carry_out(mut runner: Runner<Cluster>, report: Report) -> Result<Plan, Refusal> {
-    match (runner.run(false).await, runner.memory.cause) {
+    let result = runner.run(false).await;
+    let is_preparing = runner.plan.is_at(Step::Prepare);
+    match (result, runner.memory.cause) {
         (Ok(()), None) => Ok(Plan::from_iter(
             report
                 .done
@@ -260,6 +262,13 @@ async fn carry_out(mut runner: Runner<Cluster>, report: Report) -> Result<Plan, 
                 .chain(runner.memory.lines)
                 .chain(report.risks),
         )),
+        (Err(refusal), None) if is_preparing => {
+            let refusal = refusal.also("the application is not protected yet, and some steps of the plan may have been carried out, such as blocking its units on the other server");
+            Err(match refusal.next_command() {
+                "" => refusal.next("remove the cause, and repeat the command"),
+                _ => refusal,
+            })
+        }
         (Err(refusal), None) => Err(refusal),
         (Ok(()), Some(cause)) => Err(Refusal::failed(report.undone, cause.why())
             .also(&report.remains)

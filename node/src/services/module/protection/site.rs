@@ -26,7 +26,6 @@ use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::module::control::{copy_check, prim, start, stop};
 use crate::services::module::maintenance::documents::Editor;
 use crate::services::module::setup::{config, install, uninstall};
-use crate::services::module::status::state::of_server;
 use crate::services::rpc::lookup::{newest_mirror, newest_outline, newest_state};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
@@ -133,28 +132,6 @@ impl Cluster {
         Some(Refusal::failed(UNFINISHED, why))
     }
 
-    /// The first failure of the application in a farm, which the module would otherwise restart without end.
-    async fn farm_problem(&self, server: ServerId) -> Option<Refusal> {
-        let report = loop {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            let state = self.member.state();
-            let record = state.outline(&self.module)?;
-            let report = of_server(&self.daemon, &self.member, &state, &record, server).await;
-            if report.is_retrying {
-                break report;
-            }
-        };
-        let (name, units) = (self.name_of(server), self.configuration().await.ok()?.units);
-        let why = format!(
-            "the application does not start on {name}: {}",
-            report.detail
-        );
-        Some(
-            Refusal::failed(UNFINISHED, why)
-                .next(format!("{}    # on {name}", journal_of(&units.names))),
-        )
-    }
-
     async fn record_source(&self, source: ServerId, others: &[ServerId]) -> Result<(), Refusal> {
         let rollout = self.rollout(&self.configuration().await?, source);
         // The others have just started with their files, and the source is about to.
@@ -167,18 +144,6 @@ impl Cluster {
         }
         rollout.record_source(others).await
     }
-}
-
-/// The command that shows the output of `units`, and of the instances that they start.
-pub(super) fn journal_of(units: &[String]) -> String {
-    let patterns = units
-        .iter()
-        .map(|unit| format!("--unit={}*", module::unit_stem(unit)));
-    let words = ["journalctl", "-e"]
-        .map(str::to_owned)
-        .into_iter()
-        .chain(patterns);
-    module::shell_words(&Vec::from_iter(words))
 }
 
 impl Site for Cluster {
@@ -255,11 +220,9 @@ impl Site for Cluster {
                     .await?
             }
             Call::AwaitFarm => {
-                self.await_start(
-                    server,
-                    (Until::TakesPart, FARM_START_DEADLINE),
-                    self.farm_problem(server),
-                )
+                self.await_start(server, (Until::TakesPart, FARM_START_DEADLINE), async {
+                    None
+                })
                 .await?
             }
             Call::RequireCopy => {
