@@ -311,3 +311,35 @@ fn a_web_site_and_a_socket_follow_a_reboot() {
     assert_eq!(pair.run("s1", "journalctl -b -1 -u sidekick -u nginx | grep -o -e step=StopApplication -e 'Stopping nginx' | tail -n 1"), "Stopping nginx");
     pair.wait_healthy();
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_standby_without_its_disk_can_be_protected_again() {
+    let pair = Pair::boot(
+        Image::Debian13,
+        "",
+        r"mkdir -p /srv/disk/uploads; (cd /srv/disk/uploads; seq 300 | xargs touch)
+        printf '[Service]\nExecStart=python3 -m http.server -d /var/lib/shop 8080\nStateDirectory=shop\n' >/etc/systemd/system/shop.service
+        mkdir /var/lib/shop; echo 1 >/var/lib/shop/index.html; systemctl start shop",
+    );
+    pair.until("s1", SERVES_PLAIN);
+    pair.run(
+        "s2",
+        "mkdir /srv/disk; mount -t tmpfs -o nr_inodes=100 none /srv/disk",
+    );
+    let protect = "skcli protect shop --address 10.77.1.100 --yes";
+    let with_uploads = format!("{protect} --dir /srv/disk/uploads");
+    pair.fails("s1", &with_uploads, "No space left on device");
+    pair.run("s2", "mount -o remount,nr_inodes=1000 /srv/disk");
+    pair.wait_healthy();
+
+    pair.cut("s2");
+    pair.power_on("s2");
+    pair.wait_reported("s1", "/srv/disk/uploads");
+    pair.run("s1", "skcli unprotect shop --yes");
+    pair.until("s1", SERVES_PLAIN);
+    pair.run("s1", protect);
+    pair.wait_healthy();
+    pair.run("s1", "skcli module switchover shop --wait 60");
+    pair.until("s2", SERVES);
+}

@@ -63,6 +63,10 @@ fn regression_a_hung_web_server_is_restarted_but_not_one_that_has_moved_its_port
     let plan = pair.run("s1", "skcli protect shop --address 10.77.1.100 --yes");
     assert!(plan.contains("http at 127.0.0.1:8080"), "{plan}");
     pair.wait_healthy();
+    // A client that was served within a minute excuses a missing response, and `protect` itself was one.
+    let requests = "journalctl -u shop | grep -c OPTIONS";
+    let before = pair.run("s1", requests);
+    pair.until("s1", &format!("[ $({requests}) -gt {before} ]"));
     pair.run("s1", "systemctl kill -s STOP shop");
     pair.wait_reported("s1", "port 8080 does not respond");
     pair.until("s2", "curl -fsm 3 10.77.1.100:8080");

@@ -133,7 +133,8 @@ fn regression_a_shutdown_during_a_move_lasts_and_a_crash_without_libvirt_fails_o
     assert_eq!(client.verify(), 3);
 
     pair.wait_healthy();
-    pair.run("s1", "systemctl mask --runtime libvirtd; systemctl kill --kill-whom=main -s KILL libvirtd; systemctl stop libvirtd*.socket; kill -KILL $(cat /run/libvirt/qemu/erp.pid)");
+    // One command kills both, because systemd ends the processes that a masked service leaves, and in a container the guest is one of them.
+    pair.run("s1", "systemctl mask --runtime libvirtd; kill -KILL $(systemctl show -P MainPID libvirtd) $(cat /run/libvirt/qemu/erp.pid); systemctl stop libvirtd*.socket");
     assert_eq!(client.verify(), 4);
     pair.run("s2", "virsh domstate erp | grep running");
 }
