@@ -278,6 +278,19 @@ fn an_old_plan_changes_nothing_after_an_operator_has_intervened() {
 }
 
 #[test]
+fn a_resumed_protect_is_not_undone_because_an_operator_stops_the_module() {
+    let mut worlds = interruptions(&World::new(Kind::Units), World::protect);
+    worlds.retain(|world| world.stored.as_ref().unwrap().is_at(Step::AwaitStart));
+    assert!(!worlds.is_empty());
+    for mut world in worlds {
+        world.servers[0].is_stopped_meanwhile = true;
+        world.resume();
+        assert!(world.installation.is_some() && !world.servers[0].runs_without_module);
+        assert!(world.notes[0].ends_with("cancelled: the module is stopped"));
+    }
+}
+
+#[test]
 fn a_resumed_release_waits_for_the_data() {
     let mut worlds = interruptions(&World::protected(Kind::Units), World::unprotect);
     worlds.retain(|world| !world.servers[0].is_started && world.servers[0].is_guarded);

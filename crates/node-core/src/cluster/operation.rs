@@ -2,7 +2,10 @@
 //!
 //! The plan lists the steps that remain, and is stored before each. So a step may run twice, or a week late. A daemon that finds an
 //! interrupted plan completes it if it has taken the application down. Otherwise it cancels the plan, because nobody expects a restart then.
-//! The crate `operations` performs the steps, and has the tests.
+//! The crate `operations` performs the steps, and tests whole plans.
+
+#[cfg(test)]
+mod tests;
 
 use consensus::state::{ClusterState, ModuleName, RequestKind, ServerId, Wanted};
 use serde::{Deserialize, Serialize};

@@ -69,6 +69,8 @@ pub(super) struct Server {
     pub(super) is_in_sync: bool,
     pub(super) fails_as_module: bool,
     pub(super) fails_without_module: bool,
+    /// An operator stops the module while a step waits for its start.
+    pub(super) is_stopped_meanwhile: bool,
     pub(super) has_closed_port: bool,
     pub(super) lacks_copy: bool,
     /// The preparations that it has received.
@@ -201,6 +203,11 @@ impl World {
                 self.given_up = Some("it exits".to_owned());
                 return Err(Refusal::failed("", "it has given up"));
             }
+            (Call::AwaitPrimary { .. }, _) if self.servers[index].is_stopped_meanwhile => {
+                (self.servers[index].is_started, self.primary) = (false, None);
+                return Err(Refusal::failed("", "it is not wanted any more"));
+            }
+            (Call::RequireCopy, _) if !self.has_run() => panic!("there is no copy yet"),
             (Call::RequireCopy, _) if self.servers[index].lacks_copy => {
                 return Err(Refusal::not_now("", "its disk is missing"));
             }
