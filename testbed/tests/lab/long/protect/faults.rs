@@ -331,11 +331,11 @@ fn regression_a_standby_without_its_disk_can_be_protected_again() {
     let with_uploads = format!("{protect} --dir /srv/disk/uploads");
     pair.fails("s1", &with_uploads, "No space left on device");
     pair.run("s2", "mount -o remount,nr_inodes=1000 /srv/disk");
-    pair.wait_healthy();
+    pair.run("s2", "skcli module start shop --wait 60");
 
     pair.cut("s2");
     pair.power_on("s2");
-    pair.wait_reported("s1", "/srv/disk/uploads");
+    pair.until("s1", "skcli module status shop | grep -F /srv/disk/uploads");
     pair.run("s1", "skcli unprotect shop --yes");
     pair.until("s1", SERVES_PLAIN);
     pair.run("s1", protect);
