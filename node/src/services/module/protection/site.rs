@@ -101,24 +101,6 @@ impl Cluster {
         editor.edit(note, change).await.map(drop)
     }
 
-    /// Fails as soon as `problem` has a result.
-    async fn await_start(
-        &self,
-        server: ServerId,
-        (until, deadline): (Until, Duration),
-        problem: impl Future<Output = Option<Refusal>>,
-    ) -> Result<(), Refusal> {
-        let goal = WaitGoal {
-            module: &self.module,
-            servers: &[server],
-            until,
-        };
-        tokio::select! {
-            started = wait_until(&self.daemon, &self.member, goal, deadline) => started.map(drop),
-            Some(refusal) = problem => Err(refusal),
-        }
-    }
-
     /// The first problem of the mirror on this server.
     async fn local_problem(&self) -> Option<Refusal> {
         let mut reports = self.daemon.agent(&self.module)?.report();
@@ -196,6 +178,15 @@ impl Site for Cluster {
     async fn call(&self, server: ServerId, call: Call<Adjustment>) -> Result<Plan, Refusal> {
         let (daemon, member, module) = (&self.daemon, &self.member, self.module.as_str());
         let request = self.on(&self.name_of(server));
+        let servers = &[server];
+        let reaches = |until, deadline| async move {
+            let goal = WaitGoal {
+                module: &self.module,
+                servers,
+                until,
+            };
+            wait_until(daemon, member, goal, deadline).await.map(drop)
+        };
         match call {
             Call::Install(installation) => {
                 _ = Box::pin(install::install(daemon, installation)).await?
@@ -207,24 +198,12 @@ impl Site for Cluster {
             Call::Stop { wait_s } => {
                 _ = stop::stop(daemon, ModuleRequest { wait_s, ..request }).await?
             }
-            Call::AwaitPrimary { is_strict: true } => {
-                self.await_start(
-                    server,
-                    (Until::Leads, RESTART_DEADLINE),
-                    self.local_problem(),
-                )
-                .await?
-            }
-            Call::AwaitPrimary { is_strict: false } => {
-                self.await_start(server, (Until::TakesPart, RESTART_DEADLINE), async { None })
-                    .await?
-            }
-            Call::AwaitFarm => {
-                self.await_start(server, (Until::TakesPart, FARM_START_DEADLINE), async {
-                    None
-                })
-                .await?
-            }
+            Call::AwaitPrimary { is_strict: true } => tokio::select! {
+                started = reaches(Until::Leads, RESTART_DEADLINE) => started?,
+                Some(refusal) = self.local_problem() => return Err(refusal),
+            },
+            Call::AwaitPrimary { .. } => reaches(Until::TakesPart, RESTART_DEADLINE).await?,
+            Call::AwaitFarm => reaches(Until::TakesPart, FARM_START_DEADLINE).await?,
             Call::RequireCopy => {
                 let (_, record) = newest_mirror(member, UNFINISHED, module).await?;
                 copy_check::require(daemon, member, &record, server, UNFINISHED).await?;
