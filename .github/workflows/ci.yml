@@ -12,10 +12,13 @@ jobs:
     timeout-minutes: 90
     # The tests need Debian's Chromium, and root with FUSE, loop devices, namespaces and control groups.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --cgroupns=host --init -v /dev:/dev
     steps:
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -21,6 +21,7 @@ pub(crate) mod service;
 pub(crate) mod third_voter;
 pub(crate) mod trust;
 pub(crate) mod types;
+pub(crate) mod wire;
 
 #[cfg(test)]
 mod conformance;

@@ -15,6 +15,7 @@ use crate::proto;
 use crate::raft::codec::{self, DecodeError};
 use crate::raft::network::SnapshotMessage;
 use crate::raft::types::{Entry, LogId, Record, SnapshotMeta, TypeConfig, Vote};
+use crate::raft::wire::VoteCall;
 use crate::state::{
     AckMode, ClusterState, Command, Epoch, Incarnation, ModuleName, PackageHash, Proposal, Round,
     ServerId, StepDownReason, Wanted,
@@ -82,7 +83,7 @@ impl From<DecodeError> for UntrustedError {
 pub fn decode(kind: MessageKind, bytes: &[u8]) -> Result<(), UntrustedError> {
     match kind {
         MessageKind::AppendEntries => body::<AppendEntriesRequest<TypeConfig>>(bytes),
-        MessageKind::Vote => body::<VoteRequest<TypeConfig>>(bytes),
+        MessageKind::Vote => body::<VoteCall>(bytes),
         MessageKind::Snapshot => body::<SnapshotMessage>(bytes),
         MessageKind::TransferLeader => body::<TransferLeaderRequest<TypeConfig>>(bytes),
         MessageKind::Propose => {
@@ -143,11 +144,7 @@ pub fn wrap(kind: MessageKind, from: u64, to: u64, body: Vec<u8>) -> Vec<u8> {
 pub fn samples() -> Vec<(MessageKind, Vec<u8>)> {
     let vote = Vote::new_committed(7, 3);
     let last = LogId::new_term_index(7, 41);
-    let candidate = VoteRequest::<TypeConfig> {
-        vote,
-        last_log_id: Some(last),
-        leadership_transfer: false,
-    };
+    let candidate = VoteCall::from(VoteRequest::new(vote, Some(last)));
     let state = ClusterState::default();
     let snapshot = SnapshotMessage {
         vote,

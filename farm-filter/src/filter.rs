@@ -94,9 +94,7 @@ impl Filter {
         } else {
             WhyTc::XdpUnsupported
         };
-        if let Err(error) =
-            loaded.and_then(|early| early.attach_to_if_index(index, XdpMode::Driver))
-        {
+        if let Err(error) = loaded.and_then(|early| early.attach(index, XdpMode::Driver)) {
             tracing::info!(
                 interface = self.settings.interface,
                 ?error,

@@ -38,7 +38,6 @@ impl Programs {
     pub(crate) fn load(constants: &Constants) -> Result<Programs, AttachError> {
         let bytes = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/filter.o"));
         let mut object = EbpfLoader::new()
-            .btf(None)
             .override_global("settings", constants, true)
             .load(bytes)
             .map_err(AttachError::refused)?;

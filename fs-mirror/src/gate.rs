@@ -82,7 +82,7 @@ impl Gate {
         let update = |current| (current != FENCED).then_some(until);
         let changed = self
             .until
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, update);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, update);
         // Renewals are frequent and mostly find nobody waiting; waking is cheap then.
         if changed.is_ok() {
             self.wake();

@@ -340,7 +340,7 @@ impl Secondary {
         let running = self.running.lock();
         match &running.session {
             Some(Followed { session, .. }) => SecondaryProgress {
-                session: Some(session.id()).filter(|_| !session.is_over()),
+                session: (!session.is_over()).then(|| session.id()),
                 applied: session.applied(),
             },
             None => SecondaryProgress {

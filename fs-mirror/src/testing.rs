@@ -74,8 +74,7 @@ impl Authority {
     ) -> ClientConnection {
         let mut roots = RootCertStore::empty();
         roots.add(self.root.clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider)
+        let builder = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(versions)
             .unwrap();
         let config = builder.with_root_certificates(roots).with_no_client_auth();
@@ -83,8 +82,7 @@ impl Authority {
     }
 
     pub(crate) fn server(&self) -> ServerConnection {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ServerConfig::builder_with_provider(provider)
+        let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .unwrap();
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(self.key.clone()));
@@ -94,6 +92,11 @@ impl Authority {
             .unwrap();
         ServerConnection::new(Arc::new(config)).unwrap()
     }
+}
+
+#[expect(deprecated, reason = "the daemon uses ring")]
+fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 pub(crate) fn sockets() -> (TcpStream, TcpStream) {

@@ -13,7 +13,7 @@ use crate::scenario::Arena;
 use crate::wait;
 use anyhow::{Context as _, bail, ensure};
 use api::v1::ModuleState;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use std::io::Write as _;
 use std::process::ExitCode;

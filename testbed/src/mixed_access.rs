@@ -5,7 +5,7 @@
 use anyhow::ensure;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::fs::{Advice, MemfdFlags, fadvise, memfd_create};
 use rustix::mm::{MapFlags, ProtFlags, madvise, mmap, munmap};
 use std::ffi::c_void;

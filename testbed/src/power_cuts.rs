@@ -13,7 +13,7 @@ use crate::lab;
 use anyhow::{Context as _, ensure};
 use pair::{Bugs, Pair, Victim};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::io::Write as _;
 use std::path::Path;

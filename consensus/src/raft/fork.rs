@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::{EntryPayload, Membership};
 
 use super::codec::decode_state;
@@ -51,7 +51,7 @@ pub(crate) async fn lead_alone(
         .elect(false)
         .await
         .map_err(io::Error::other)?;
-    Ok(matches!(answer, AppendEntriesResponse::Success))
+    Ok(answer.is_ok())
 }
 
 /// Reads the note at a start. If this server has to yield and the other one has answered, gives up its log first.

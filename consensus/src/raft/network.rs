@@ -10,7 +10,7 @@ use openraft::errors::{
 };
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend};
@@ -26,6 +26,7 @@ use super::dial::{Links, Purpose};
 use super::third_voter::ThirdVoter;
 use super::trust::Trust;
 use super::types::{LogId, Snapshot, SnapshotData, SnapshotMeta, TypeConfig, Vote, position_of};
+use super::wire::{AppendAnswer, VoteCall};
 use crate::admission::Admission;
 use crate::position::LogPosition;
 use crate::proto::raft_client::RaftClient;
@@ -209,27 +210,36 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        let end = rpc
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(rpc.prev_log_id);
         if self.peer == THIRD_VOTER {
-            let end = rpc.entries.last().map(|entry| entry.log_id);
-            self.ask_third(rpc.vote, end.or(rpc.prev_log_id)).await?;
-            return Ok(AppendEntriesResponse::Success);
+            self.ask_third(rpc.vote, end).await?;
+            return Ok(Ok(end));
         }
         let limit = match self.purpose {
             Purpose::Replication => APPEND_TIMEOUT.max(option.soft_ttl()),
             Purpose::Leadership | Purpose::Proposals => option.hard_ttl(),
         };
         let signatures = self.trust.sign_entries(&rpc.entries);
-        self.call(
-            self.purpose,
-            limit,
-            &rpc,
-            async |mut client, mut request| {
-                request.get_mut().signatures = signatures;
-                client.append_entries(request).await
-            },
-        )
-        .await
+        let answer: AppendAnswer = self
+            .call(
+                self.purpose,
+                limit,
+                &rpc,
+                async |mut client, mut request| {
+                    request.get_mut().signatures = signatures;
+                    client.append_entries(request).await
+                },
+            )
+            .await?;
+        let result = answer.into_result(rpc.prev_log_id, end);
+        result.ok_or_else(|| {
+            network_error(&std::io::Error::other("a conflict before the first entry"))
+        })
     }
 
     async fn vote(
@@ -243,8 +253,13 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             return Ok(VoteResponse::new(rpc.vote, rpc.last_log_id, true));
         }
         let call = async |mut client: RaftClient<Channel>, request| client.vote(request).await;
-        self.call(Purpose::Leadership, option.hard_ttl(), &rpc, call)
-            .await
+        self.call(
+            Purpose::Leadership,
+            option.hard_ttl(),
+            &VoteCall::from(rpc),
+            call,
+        )
+        .await
     }
 
     async fn pre_vote(
@@ -260,7 +275,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         }
         let call = async |mut client: RaftClient<Channel>, request| client.pre_vote(request).await;
         let answer: VoteResponse<TypeConfig> = self
-            .call(Purpose::Leadership, option.hard_ttl(), &rpc, call)
+            .call(
+                Purpose::Leadership,
+                option.hard_ttl(),
+                &VoteCall::from(rpc),
+                call,
+            )
             .await?;
         if answer.vote_granted {
             self.candidacy.await_turn(Candidate::Local).await;

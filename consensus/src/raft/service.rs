@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,6 +15,7 @@ use super::guard::Guard;
 use super::network::SnapshotMessage;
 use super::trust::{Sender, Trust};
 use super::types::{Raft, Snapshot, TypeConfig};
+use super::wire::{AppendAnswer, VoteCall};
 use crate::admission::Admission;
 use crate::liveness_shell::Liveness;
 use crate::proto::raft_server;
@@ -47,6 +49,11 @@ impl RaftService {
         decode(&request.into_inner().body)
             .map_err(|error| Status::invalid_argument(error.to_string()))
     }
+
+    fn open_vote(&self, request: Request<Envelope>) -> Result<VoteRequest<TypeConfig>, Status> {
+        let call: VoteCall = self.open(request)?;
+        Ok(call.into_request(self.raft.metrics().borrow_watched().vote))
+    }
 }
 
 fn seal<T: Serialize>(answer: &T) -> Result<Response<Reply>, Status> {
@@ -72,17 +79,18 @@ impl raft_server::Raft for RaftService {
         let mut message: AppendEntriesRequest<TypeConfig> = self.open(request)?;
         self.trust
             .admit_entries(sender, &mut message.entries, signatures)?;
-        seal(&self.raft.append_entries(message).await.map_err(stopped)?)
+        let result = self.raft.append_entries(message).await.map_err(stopped)?;
+        seal(&AppendAnswer::from(result))
     }
 
     async fn vote(&self, request: Request<Envelope>) -> Result<Response<Reply>, Status> {
-        let message: VoteRequest<TypeConfig> = self.open(request)?;
+        let message = self.open_vote(request)?;
         seal(&self.raft.vote(message).await.map_err(stopped)?)
     }
 
     async fn pre_vote(&self, request: Request<Envelope>) -> Result<Response<Reply>, Status> {
         let is_rival = request.get_ref().from < self.guard.me.0;
-        let message: VoteRequest<TypeConfig> = self.open(request)?;
+        let message = self.open_vote(request)?;
         if is_rival {
             self.candidacy.await_turn(Candidate::Rival).await;
         }

@@ -211,7 +211,7 @@ impl FromStr for PackageHash {
         }
         let digit = |d: u8| char::from(d).to_digit(16).ok_or(PackageHashError);
         let mut hash = [0; 32];
-        for (byte, pair) in hash.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in hash.iter_mut().zip(digits.as_chunks::<2>().0) {
             // Two hexadecimal digits are at most 0xff.
             *byte = (digit(pair[0])? * 16 + digit(pair[1])?) as u8;
         }

@@ -8,7 +8,6 @@ use api::rights::{ALL_MODULES, Role};
 use http::HeaderValue;
 use http::uri::Authority;
 use http_client::ConsoleTrust;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -192,7 +191,7 @@ fn alone(written: WrittenAlone, folder: &Path) -> anyhow::Result<Setup> {
     let chain: Vec<_> = chain.map_while(Result::ok).collect();
     let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).ok();
     let key = key.context("key_file has no key in PEM")?;
-    CertifiedKey::from_der(chain, key, &default_provider())
+    CertifiedKey::from_der(chain, key, &http_client::crypto_provider())
         .context("certificate_file has no certificate for this key")?;
     let mut people = People::default();
     for (name, WrittenPerson { role, token }) in written.people {

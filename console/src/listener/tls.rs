@@ -3,7 +3,6 @@
 use api::console::v1::Setup;
 use arc_swap::ArcSwapOption;
 use rustls::ServerConfig;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -24,7 +23,7 @@ impl ResolvesServerCert for Newest {
 pub(super) fn acceptor(setups: watch::Receiver<Arc<Setup>>) -> Result<TlsAcceptor, rustls::Error> {
     let newest = Arc::new(Newest::default());
     tokio::spawn(follow(setups, Arc::clone(&newest)));
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ServerConfig::builder_with_provider(http_client::crypto_provider())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(newest);
@@ -55,6 +54,6 @@ fn certified(setup: &Setup) -> anyhow::Result<CertifiedKey> {
     Ok(CertifiedKey::from_der(
         chain.collect::<Result<_, _>>()?,
         key,
-        &default_provider(),
+        &http_client::crypto_provider(),
     )?)
 }

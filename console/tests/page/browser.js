@@ -65,7 +65,6 @@ async function dismissVisitors(t) {
   const gone = visitors;
   visitors = [];
   const faults = () => gone.flatMap((visitor) => visitor.faults);
-  // Node 18 lacks `passed`, so it reports on every test.
   if (!t.passed || faults().length > 0) {
     const reports = await Promise.all(gone.map((visitor) => visitor.evidence()));
     for (const line of [...reports.flat(), ...faults()]) t.diagnostic(line);

@@ -10,9 +10,7 @@ const channels = (colour) => [colour >> 16, (colour >> 8) & 255, colour & 255];
 
 function chunk(type, ...parts) {
   const body = Buffer.concat([type, ...parts].map((part) => Buffer.from(part)));
-  // Node 18 has no CRC-32 but the one at the end of gzip.
-  const checksum = zlib.gzipSync(body).subarray(-8, -4).reverse();
-  return Buffer.concat([bigEndian(body.length - type.length), body, checksum]);
+  return Buffer.concat([bigEndian(body.length - type.length), body, bigEndian(zlib.crc32(body))]);
 }
 
 function nearest(palette, [red, green, blue]) {

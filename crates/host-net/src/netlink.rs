@@ -6,13 +6,12 @@ pub(crate) mod socket_table;
 
 use std::io;
 
-use netlink_packet_core::{NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NetlinkBuffer};
+use netlink_packet_core::{Emitable as _, NLM_F_REQUEST, NetlinkBuffer, NetlinkHeader};
 use parking_lot::{Mutex, MutexGuard};
 use rustix::buffer::spare_capacity;
 use rustix::net::{RecvFlags, recv};
 use socket2::{Domain, Socket, Type};
 
-const HEADER_BYTES: usize = 16;
 /// The kernel fills at most 32 KiB at a time.
 const DATAGRAM_BYTES_MAX: usize = 64 * 1024;
 
@@ -35,12 +34,15 @@ impl Client {
     fn send(&self, kind: u16, flags: u16, body: &[u8]) -> io::Result<MutexGuard<'_, u32>> {
         let mut sequence = self.sequence.lock();
         *sequence = sequence.wrapping_add(1);
-        let mut request = NetlinkBuffer::new([&[0; HEADER_BYTES][..], body].concat());
-        request.set_length((HEADER_BYTES + body.len()) as u32);
-        request.set_message_type(kind);
-        request.set_flags(NLM_F_REQUEST | flags);
-        request.set_sequence_number(*sequence);
-        self.socket.send(&request.into_inner())?;
+        let mut header = NetlinkHeader::default();
+        header.length = (NetlinkHeader::LEN + body.len()) as u32;
+        header.message_type = kind;
+        header.flags = NLM_F_REQUEST | flags;
+        header.sequence_number = *sequence;
+        let mut request = Vec::new();
+        header.emit(&mut request).map_err(io::Error::other)?;
+        request.extend_from_slice(body);
+        self.socket.send(&request)?;
         Ok(sequence)
     }
 
@@ -65,11 +67,11 @@ impl Client {
             )?;
             let mut rest = &buffer[..];
             while !rest.is_empty() {
-                let answer = NetlinkBuffer::new_checked(rest).map_err(io::Error::other)?;
-                match answer.message_type() {
+                let answer = NetlinkBuffer::new(rest).map_err(io::Error::other)?;
+                match i32::from(answer.message_type()) {
                     _ if answer.sequence_number() != *sequence => {}
-                    NLMSG_ERROR | NLMSG_DONE => return status(answer.payload()),
-                    other => each(other, answer.payload()),
+                    libc::NLMSG_ERROR | libc::NLMSG_DONE => return status(answer.payload()),
+                    _ => each(answer.message_type(), answer.payload()),
                 }
                 let next = (answer.length() as usize).next_multiple_of(4);
                 rest = rest.get(next..).unwrap_or_default();

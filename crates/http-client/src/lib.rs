@@ -16,7 +16,7 @@ pub use error::{Error, Step};
 pub use origin::Origin;
 pub use pinning::{ConsoleTrust, certificate_refusal, pinned_verifier};
 pub use proxy::Proxies;
-pub use tls::{Trust, system_roots, trusting};
+pub use tls::{Trust, crypto_provider, system_roots, trusting};
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,6 @@ use std::{fmt, io};
 
 use ring::digest::{SHA256, digest};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -59,7 +58,7 @@ impl ConsoleTrust {
     /// # Errors
     /// The handshake failed. [`certificate_refusal`] tells whether the certificate is the reason.
     pub async fn secure(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let builder = ClientConfig::builder_with_provider(crate::crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(io::Error::other)?;
         let verifier = match self {
@@ -122,7 +121,7 @@ pub fn pinned_verifier(
     + Sync
     + 'static,
 ) -> Arc<dyn ServerCertVerifier> {
-    let algorithms = default_provider().signature_verification_algorithms;
+    let algorithms = crate::crypto_provider().signature_verification_algorithms;
     Arc::new(Pinned { check, algorithms })
 }
 

@@ -13,7 +13,7 @@ pub struct Proxies(Matcher);
 
 impl Default for Proxies {
     fn default() -> Proxies {
-        Proxies(Matcher::builder().build())
+        Proxies(Matcher::builder().build_lossy())
     }
 }
 
@@ -39,7 +39,7 @@ impl Proxies {
             .https(value("https_proxy"))
             .http(value("http_proxy"))
             .no(exceptions);
-        Proxies(matcher.build())
+        Proxies(matcher.build_lossy())
     }
 
     /// Host and port of the proxy for `origin`, without user and password.

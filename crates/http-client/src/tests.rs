@@ -42,7 +42,9 @@ async fn respond_once(listener: &TcpListener, answer: &str) -> String {
 fn certified(name: &str) -> (TlsAcceptor, Trust) {
     let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(crate::crypto_provider())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![made.cert.der().clone()], key);
     let mut roots = RootCertStore::empty();

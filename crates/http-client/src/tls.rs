@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
@@ -14,10 +16,18 @@ use rustls::{
 /// The settings of TLS for a client. A clone is cheap.
 pub type Trust = Arc<ClientConfig>;
 
+/// The cryptography of every TLS configuration. It is never installed as the default of the process, so that no library can choose another one.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but the other provider of rustls is a large C library"
+)]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// Trusts these authorities alone.
 pub fn trusting(roots: RootCertStore) -> Trust {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
+    let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()
         .expect("ring has the default versions")
         .dangerous()
@@ -35,7 +45,7 @@ pub fn system_roots() -> RootCertStore {
 
 /// The usual checks, except that a server may present a trusted root itself. `openssl req -x509` marks a self-signed certificate as a CA.
 pub(crate) fn verifier(roots: RootCertStore) -> Arc<dyn ServerCertVerifier> {
-    let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let algorithms = crypto_provider().signature_verification_algorithms;
     Arc::new(Verifier { roots, algorithms })
 }
 

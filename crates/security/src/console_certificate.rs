@@ -143,12 +143,8 @@ pub fn install(
     let until_unix_ms = u64::try_from(first.validity().not_after.timestamp()).unwrap_or(0) * 1000;
     let key_pem = key_pem.trim_start_matches('\u{feff}');
     let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|_| Unusable::NoKey)?;
-    CertifiedKey::from_der(
-        chain.clone(),
-        key,
-        &rustls::crypto::ring::default_provider(),
-    )
-    .map_err(|_| Unusable::OtherKey)?;
+    CertifiedKey::from_der(chain.clone(), key, &http_client::crypto_provider())
+        .map_err(|_| Unusable::OtherKey)?;
     if until_unix_ms <= now_unix_ms {
         return Err(Unusable::Expired);
     }

@@ -68,7 +68,7 @@ impl Security {
             .add(ca)
             .map_err(SecurityError::tls("trust the cluster's authority"))?;
         let roots = Arc::new(roots);
-        let provider = provider();
+        let provider = http_client::crypto_provider();
         let material = PemMaterial {
             ca_certificate_pem: &ca_certificate_pem,
             certificate_pem: &certificate_pem,
@@ -285,7 +285,7 @@ pub fn join_config(token: &JoinToken) -> Result<Arc<ClientConfig>, SecurityError
 pub(crate) fn stranger_config(
     token: Option<JoinToken>,
 ) -> Result<Arc<ClientConfig>, SecurityError> {
-    let provider = provider();
+    let provider = http_client::crypto_provider();
     let verifier = pinned::verifier(token, Arc::clone(&provider));
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
@@ -296,9 +296,4 @@ pub(crate) fn stranger_config(
     config.alpn_protocols = vec![ALPN_GRPC.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
-}
-
-/// Passed to each configuration, never installed as the default of the process, so that no library can choose another one.
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }

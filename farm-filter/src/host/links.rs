@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use host_net::Netlink;
 use netlink_packet_route::RouteNetlinkMessage::{DelAddress, NewAddress};
 use netlink_packet_route::address::{
-    AddressAttribute, AddressFlags, AddressMessage, AddressScope, CacheInfo,
+    AddressAttribute, AddressCacheInfo, AddressFlags, AddressMessage, AddressScope,
 };
 use netlink_packet_route::link::{
     BondMode, InfoBond, InfoData, InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType,
@@ -106,8 +106,8 @@ pub(super) fn addresses(route: &Netlink) -> io::Result<Vec<IpAddr>> {
 pub(super) fn add_address(route: &Netlink, address: IpAddr) -> io::Result<()> {
     let mut message = address_message(address);
     if address.is_ipv6() {
-        let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
-        let mut lifetime = CacheInfo::default();
+        let flags = AddressFlags::NoDad | AddressFlags::NoPrefixRoute;
+        let mut lifetime = AddressCacheInfo::default();
         (lifetime.ifa_preferred, lifetime.ifa_valid) = (0, u32::MAX);
         let attributes = &mut message.attributes;
         attributes.push(AddressAttribute::Flags(flags));

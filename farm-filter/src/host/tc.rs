@@ -6,8 +6,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use host_net::Netlink;
 use netlink_packet_route::RouteNetlinkMessage::{
-    self, DelQueueDiscipline, DelTrafficFilter, GetQueueDiscipline, GetTrafficFilter,
-    NewQueueDiscipline, NewTrafficFilter,
+    self, DelFilter, DelQdisc, GetFilter, GetQdisc, NewFilter, NewQdisc,
 };
 use netlink_packet_route::tc::{
     TcAttribute, TcBpfFlags, TcFilterBpfOption, TcHandle, TcMessage, TcOption,
@@ -52,14 +51,14 @@ fn list(
     let interface = of.header.index;
     let answers = route.dump(get(of))?.into_iter();
     let all = answers.filter_map(|answer| match answer {
-        NewQueueDiscipline(each) | NewTrafficFilter(each) => Some(each),
+        NewQdisc(each) | NewFilter(each) => Some(each),
         _other => None,
     });
     Ok(all.filter(|each| each.header.index == interface).collect())
 }
 
 pub(super) fn qdisc(route: &Netlink, interface: u32) -> io::Result<Option<Qdisc>> {
-    let all = list(route, GetQueueDiscipline, message(interface, 0, 0))?;
+    let all = list(route, GetQdisc, message(interface, 0, 0))?;
     let mut attributes = all.iter().flat_map(|each| &each.attributes);
     Ok(attributes.find_map(|each| match each {
         TcAttribute::Kind(kind) if kind == "clsact" => Some(Qdisc::Clsact),
@@ -71,7 +70,7 @@ pub(super) fn qdisc(route: &Netlink, interface: u32) -> io::Result<Option<Qdisc>
 pub(super) fn add_clsact(route: &Netlink, interface: u32) -> io::Result<()> {
     let mut qdisc = clsact(interface);
     qdisc.attributes = vec![TcAttribute::Kind("clsact".to_owned())];
-    route.change(NewQueueDiscipline(qdisc), CREATE)
+    route.change(NewQdisc(qdisc), CREATE)
 }
 
 /// The qdisc stays when somebody else has put a filter below it.
@@ -80,12 +79,12 @@ pub(super) fn remove_unused_clsact(route: &Netlink, interface: u32) -> io::Resul
     {
         return Ok(());
     }
-    route.change(DelQueueDiscipline(clsact(interface)), 0)
+    route.change(DelQdisc(clsact(interface)), 0)
 }
 
 /// A filter whose options the library cannot read still shows, because the kernel first lists each priority without options.
 fn filters(route: &Netlink, interface: u32, side: Side) -> io::Result<Vec<TcMessage>> {
-    list(route, GetTrafficFilter, message(interface, 0, side as u32))
+    list(route, GetFilter, message(interface, 0, side as u32))
 }
 
 fn all_filters(route: &Netlink, interface: u32) -> io::Result<Vec<TcMessage>> {
@@ -130,7 +129,7 @@ pub(super) fn add_filter(
             TcOption::Bpf(TcFilterBpfOption::Flags(TcBpfFlags::DirectAction)),
         ]),
     ];
-    route.change(NewTrafficFilter(filter), CREATE)
+    route.change(NewFilter(filter), CREATE)
 }
 
 /// True when the farm has its filter on both sides of the interface.
@@ -141,7 +140,7 @@ pub(super) fn has_filters(route: &Netlink, interface: u32, farm: &str) -> io::Re
 pub(super) fn remove_filters(route: &Netlink, interface: u32, farm: &str) -> io::Result<()> {
     for mut filter in own_filters(route, interface, farm)? {
         filter.attributes.clear();
-        route.change(DelTrafficFilter(filter), 0)?;
+        route.change(DelFilter(filter), 0)?;
     }
     Ok(())
 }

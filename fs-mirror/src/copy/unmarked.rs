@@ -55,7 +55,7 @@ impl Unmarked {
     pub(crate) fn on_found(&self, on_found: OnFound, has_resync: bool) {
         let is_new = self.unexamined.lock().is_of_new_copy();
         self.awaits_examination.store(has_resync, Ordering::Release);
-        *self.on_found.lock() = Some(on_found).filter(|_| !is_new);
+        *self.on_found.lock() = (!is_new).then_some(on_found);
     }
 
     pub(super) fn tell_found(&self) {

@@ -63,7 +63,7 @@ impl Room {
         let bytes = TAKEN_BYTES_MIN.max(bytes as u64);
         let less = |granted: u64| granted.checked_sub(bytes);
         let (order, failed) = (Ordering::Relaxed, Ordering::Relaxed);
-        if self.granted.fetch_update(order, failed, less).is_ok() {
+        if self.granted.try_update(order, failed, less).is_ok() {
             return Ok(());
         }
         let now = fstatvfs(directory)?;

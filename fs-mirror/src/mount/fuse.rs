@@ -12,14 +12,15 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use fuser::{
-    AccessFlags, BsdFileFlags, CopyFileRangeFlags, Errno, FileHandle, Filesystem, FopenFlags,
-    Generation, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, OpenFlags, Owner,
-    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty,
-    ReplyEntry, ReplyIoctl, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request,
-    RequestId, TimeOrNow, WriteFlags,
+    AccessFlags, CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, Filesystem,
+    FopenFlags, Generation, INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, Mode,
+    OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLseek, ReplyOpen,
+    ReplyStatfs, ReplyWrite, ReplyXattr, Request, RequestId, SecurityContext, SetAttr, Whence,
+    WriteFlags, XattrFlags,
 };
 
 use crate::async_reads::AsyncReads;
@@ -46,14 +47,13 @@ const NEEDED: [InitFlags; 2] = [InitFlags::FUSE_POSIX_ACL, InitFlags::FUSE_DONT_
 
 /// Features that make the mount faster, and one that makes it give out no file handles, which would be stale as soon as the kernel has
 /// dropped the inode.
-const WELCOME: [InitFlags; 7] = [
+const WELCOME: [InitFlags; 6] = [
     // Before Linux 5.11 the kernel clears setuid bits itself, with additional requests.
     InitFlags::FUSE_HANDLE_KILLPRIV_V2,
     InitFlags::FUSE_NO_EXPORT_SUPPORT,
     InitFlags::FUSE_DO_READDIRPLUS,
     InitFlags::FUSE_READDIRPLUS_AUTO,
     InitFlags::FUSE_PARALLEL_DIROPS,
-    InitFlags::FUSE_ASYNC_DIO,
     InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP,
 ];
 
@@ -193,29 +193,18 @@ impl Filesystem for Frontend {
         &self,
         req: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
         _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
-        let (atime, mtime) = (atime.map(time_change), mtime.map(time_change));
         let set = SetAttributes {
-            mode,
-            uid,
-            gid,
-            size,
-            atime,
-            mtime,
+            mode: changes.mode.map(|mode| mode.bits().into()),
+            uid: changes.uid,
+            gid: changes.gid,
+            size: changes.size,
+            atime: changes.atime.map(time_change),
+            mtime: changes.mtime.map(time_change),
         };
         let (node, handle) = (NodeId(ino.0), fh.map(|fh| HandleId(fh.0)));
         let changed = self
@@ -236,15 +225,19 @@ impl Filesystem for Frontend {
         req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        kind: FileType,
+        mode: Mode,
+        umask: Mode,
         rdev: u32,
         _owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         self.reply_entry(
-            self.fs_for(req)
-                .make_node(new_object(req, parent, name, mode, umask), u64::from(rdev)),
+            self.fs_for(req).make_node(
+                new_object(req, parent, name, kind, mode, umask),
+                u64::from(rdev),
+            ),
             reply,
         );
     }
@@ -254,14 +247,21 @@ impl Filesystem for Frontend {
         req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
         _owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         self.reply_entry(
-            self.fs_for(req)
-                .make_directory(new_object(req, parent, name, mode, umask)),
+            self.fs_for(req).make_directory(new_object(
+                req,
+                parent,
+                name,
+                FileType::Directory,
+                mode,
+                umask,
+            )),
             reply,
         );
     }
@@ -284,9 +284,17 @@ impl Filesystem for Frontend {
         link_name: &OsStr,
         target: &Path,
         _owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let new = new_object(req, parent, link_name, 0, 0);
+        let new = new_object(
+            req,
+            parent,
+            link_name,
+            FileType::Symlink,
+            Mode::empty(),
+            Mode::empty(),
+        );
         self.reply_entry(
             self.fs_for(req)
                 .make_link(new, target.as_os_str().as_bytes()),
@@ -482,14 +490,7 @@ impl Filesystem for Frontend {
                 .read_directory_plus(HandleId(fh.0), offset, |node, listed, attributes| {
                     let attr = attributes.map_or(dot(node), |attributes| file_attr(&attributes));
                     let name = OsStr::from_bytes(listed.name);
-                    !reply.add(
-                        attr.ino,
-                        listed.next_position,
-                        name,
-                        &timeout,
-                        &attr,
-                        GENERATION,
-                    )
+                    !reply.add(listed.next_position, name, &timeout, &attr, GENERATION)
                 });
         match read {
             Ok(()) => reply.ok(),
@@ -542,14 +543,16 @@ impl Filesystem for Frontend {
         ino: INodeNo,
         name: &OsStr,
         value: &[u8],
-        flags: i32,
+        flags: XattrFlags,
         _position: u32,
+        // Linux 5.10 does not set this, so `groups` decides.
+        _kill_sgid: bool,
         reply: ReplyEmpty,
     ) {
         let (fs, node, name) = (self.fs_for(req), NodeId(ino.0), name.as_bytes());
         let set = fs
             .before_acl(node, name, |group| groups::may_keep_setgid(req, group))
-            .and_then(|()| fs.set_xattr(node, name, value, flags as u32));
+            .and_then(|()| fs.set_xattr(node, name, value, flags.bits() as u32));
         self.reply_done(set, reply);
     }
 
@@ -575,15 +578,16 @@ impl Filesystem for Frontend {
         req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        flags: i32,
+        mode: Mode,
+        umask: Mode,
+        flags: OpenFlags,
         _kill_suid_gid: bool,
         _owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        let flags = flags as u32;
-        let new = new_object(req, parent, name, mode, umask);
+        let flags = flags.0 as u32;
+        let new = new_object(req, parent, name, FileType::RegularFile, mode, umask);
         self.reply_created(self.fs_for(req).create(new, flags), flags, reply);
     }
 
@@ -591,15 +595,23 @@ impl Filesystem for Frontend {
         &self,
         req: &Request,
         parent: INodeNo,
-        mode: u32,
-        umask: u32,
-        flags: i32,
+        mode: Mode,
+        umask: Mode,
+        flags: OpenFlags,
         _kill_suid_gid: bool,
         _owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        let flags = flags as u32;
-        let new = new_object(req, parent, OsStr::new(""), mode, umask);
+        let flags = flags.0 as u32;
+        let new = new_object(
+            req,
+            parent,
+            OsStr::new(""),
+            FileType::RegularFile,
+            mode,
+            umask,
+        );
         self.reply_created(self.fs_for(req).create_unnamed(new, flags), flags, reply);
     }
 
@@ -624,13 +636,13 @@ impl Filesystem for Frontend {
         fh: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let range = offset..offset.saturating_add(length);
         self.reply_done(
             self.fs_for(req)
-                .allocate(HandleId(fh.0), mode as u32, range, caller(req)),
+                .allocate(HandleId(fh.0), mode.bits() as u32, range, caller(req)),
             reply,
         );
     }
@@ -640,22 +652,20 @@ impl Filesystem for Frontend {
         _req: &Request,
         _ino: INodeNo,
         fh: FileHandle,
-        offset: i64,
-        whence: i32,
+        offset: u64,
+        whence: Whence,
         reply: ReplyLseek,
     ) {
         if self.fs.gathers_writes() {
             // Gathered pages would pass for holes. After this answer the kernel calls the whole file data.
             return reply.error(Errno::ENOSYS);
         }
-        let to = match (u64::try_from(offset), whence) {
-            (Ok(offset), libc::SEEK_DATA) => Seek::Data(offset),
-            (Ok(offset), libc::SEEK_HOLE) => Seek::Hole(offset),
-            (Err(_), libc::SEEK_DATA | libc::SEEK_HOLE) => return reply.error(Errno::ENXIO),
-            _ => return reply.error(Errno::EINVAL),
+        let to = match whence {
+            Whence::Data => Seek::Data(offset),
+            Whence::Hole => Seek::Hole(offset),
         };
         match self.fs.seek(HandleId(fh.0), to) {
-            Ok(found) => reply.offset(found as i64),
+            Ok(found) => reply.offset(found),
             Err(e) => reply.error(errno(e)),
         }
     }
@@ -671,7 +681,7 @@ impl Filesystem for Frontend {
         offset: u64,
         length: u64,
         _flags: CopyFileRangeFlags,
-        reply: ReplyWrite,
+        reply: ReplyCopyFileRange,
     ) {
         let copying = fs::Copying {
             source: HandleId(fh_in.0),
@@ -680,7 +690,12 @@ impl Filesystem for Frontend {
             offset,
             length,
         };
-        self.reply_written(self.fs_for(req).copy_range(copying, caller(req)), reply);
+        match self.fs_for(req).copy_range(copying, caller(req)) {
+            Ok(changed) => self
+                .fs
+                .complete(changed.map(|bytes| Answer::Copied { reply, bytes })),
+            Err(e) => reply.error(errno(e)),
+        }
     }
 }
 

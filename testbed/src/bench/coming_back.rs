@@ -9,7 +9,7 @@ use super::cost_line::CostLine;
 use anyhow::ensure;
 use pair::{DEADLINE, ReturningPair};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::fs;
 use std::path::Path;
 use std::time::Instant;

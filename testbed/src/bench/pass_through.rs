@@ -7,7 +7,7 @@ mod inodes;
 use anyhow::Context as _;
 use fuser::{
     Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
-    LockOwner, MountOption, OpenFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
+    LockOwner, Mode, MountOption, OpenFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
     ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, ReplyXattr, Request,
     SessionACL, WriteFlags,
 };
@@ -33,14 +33,13 @@ const BACKGROUND_REQUESTS_MAX: u16 = 128;
 const KEPT: Duration = Duration::from_secs(3600);
 const GENERATION: Generation = Generation(0);
 /// The same as the mirror's.
-const FLAGS: [InitFlags; 8] = [
+const FLAGS: [InitFlags; 7] = [
     InitFlags::FUSE_POSIX_ACL,
     InitFlags::FUSE_DONT_MASK,
     InitFlags::FUSE_HANDLE_KILLPRIV_V2,
     InitFlags::FUSE_DO_READDIRPLUS,
     InitFlags::FUSE_READDIRPLUS_AUTO,
     InitFlags::FUSE_PARALLEL_DIROPS,
-    InitFlags::FUSE_ASYNC_DIO,
     InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP,
 ];
 
@@ -170,22 +169,13 @@ impl Filesystem for PassThrough {
         &self,
         _req: &Request,
         ino: INodeNo,
-        _mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<fuser::TimeOrNow>,
-        _mtime: Option<fuser::TimeOrNow>,
-        _ctime: Option<std::time::SystemTime>,
+        changes: fuser::SetAttr,
         _fh: Option<FileHandle>,
-        _crtime: Option<std::time::SystemTime>,
-        _chgtime: Option<std::time::SystemTime>,
-        _bkuptime: Option<std::time::SystemTime>,
-        _flags: Option<fuser::BsdFileFlags>,
         _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
-        let done = size
+        let done = changes
+            .size
             .map_or(Ok(()), |size| {
                 self.inodes.open(ino.0, libc::O_WRONLY)?.set_len(size)
             })
@@ -201,14 +191,15 @@ impl Filesystem for PassThrough {
         req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
+        mode: Mode,
+        _umask: Mode,
         _owner: fuser::Owner,
+        _labels: &[fuser::SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         match self
             .inodes
-            .mkdir(parent.0, name, mode, req.uid().unwrap_or(0))
+            .mkdir(parent.0, name, mode.bits().into(), req.uid().unwrap_or(0))
         {
             Ok(attr) => reply.entry(&KEPT, &attr, GENERATION),
             Err(error) => reply.error(errno(&error)),
@@ -293,19 +284,26 @@ impl Filesystem for PassThrough {
         req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
-        flags: i32,
+        mode: Mode,
+        _umask: Mode,
+        flags: OpenFlags,
         _kill_suid_gid: bool,
         _owner: fuser::Owner,
+        _labels: &[fuser::SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         match self
             .inodes
-            .create(parent.0, name, mode, req.uid().unwrap_or(0))
+            .create(parent.0, name, mode.bits().into(), req.uid().unwrap_or(0))
         {
             Ok((file, attr)) => {
-                reply.created(&KEPT, &attr, GENERATION, self.keep(file), open_flags(flags));
+                reply.created(
+                    &KEPT,
+                    &attr,
+                    GENERATION,
+                    self.keep(file),
+                    open_flags(flags.0),
+                );
             }
             Err(error) => reply.error(errno(&error)),
         }
@@ -446,7 +444,7 @@ impl Filesystem for PassThrough {
             let Ok(attr) = self.inodes.lookup(ino.0, &name) else {
                 continue;
             };
-            if reply.add(attr.ino, next, &name, &KEPT, &attr, GENERATION) {
+            if reply.add(next, &name, &KEPT, &attr, GENERATION) {
                 self.inodes.forget(attr.ino.0, 1);
                 break;
             }

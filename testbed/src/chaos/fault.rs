@@ -2,7 +2,7 @@
 
 use crate::matrix::links::Cuts;
 use rand::rngs::StdRng;
-use rand::{Rng as _, seq::IteratorRandom as _};
+use rand::{RngExt as _, seq::IteratorRandom as _};
 use std::fmt;
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use crate::mixed_access::{Access, MixedFile, PAGE_BYTES};
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::fs::{AtFlags, CWD, FallocateFlags, OFlags, RenameFlags, XattrFlags};
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};

@@ -3,7 +3,7 @@
 use super::target::{FuzzTarget, Input};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// Mutations of one input.
 const MUTATIONS_MAX: u32 = 6;

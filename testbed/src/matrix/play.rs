@@ -213,7 +213,7 @@ pub(super) fn prepare(
         }
         State::Switchover => {
             let skcli = arena.cluster().skcli(&voters.primary)?;
-            let delay = rand::Rng::random_range(&mut arena.random, 0..SWITCHOVER_MS);
+            let delay = rand::RngExt::random_range(&mut arena.random, 0..SWITCHOVER_MS);
             let began = wait::boot_ns();
             let running =
                 std::thread::spawn(move || skcli.try_run(&["module", "swap", "-m", MODULE]));

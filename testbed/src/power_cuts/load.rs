@@ -7,7 +7,7 @@ use crate::mixed_access::{Access, MixedFile, slot_offset};
 use crate::wait;
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};

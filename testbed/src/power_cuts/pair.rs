@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use fs_mirror::{
     Epoch, Gate, Hello, Link, Primary, PrimaryEvent, PrimaryOptions, Progress, Secondary, Start,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
@@ -422,7 +422,7 @@ fn unless_stuck(
 /// Both ends of a link over loopback, and the socket by which it is cut.
 fn connect() -> anyhow::Result<(Link, Link, TcpStream)> {
     const NAME: &str = "secondary";
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = http_client::crypto_provider();
     let own = rcgen::generate_simple_self_signed([NAME.to_owned()])?;
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider))

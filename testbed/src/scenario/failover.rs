@@ -8,7 +8,7 @@ use crate::oracle::Application;
 use crate::oracle::mount_probe::{MountProbe, verify_nothing_served};
 use crate::wait;
 use anyhow::ensure;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
 /// The other server is primary within this time; the bound on the figure is checked over all rounds.

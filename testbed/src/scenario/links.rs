@@ -10,7 +10,7 @@ use crate::matrix::links::Cuts;
 use crate::oracle::{leaks, roles};
 use crate::wait;
 use anyhow::ensure;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use std::fs;
 use std::time::Duration;

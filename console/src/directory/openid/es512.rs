@@ -15,14 +15,14 @@ pub(super) fn is_algorithm_of(token: &str) -> bool {
     serde_json::from_slice::<Value>(&header.unwrap_or_default()).is_ok_and(|it| it["alg"] == NAME)
 }
 
-/// If one of the keys has signed the token, returns it unsigned, with a header that `jsonwebtoken` can parse.
-pub(super) fn verify(token: &str, keys: &[Jwk]) -> Option<String> {
+/// If one of the keys has signed the token, returns its claims.
+pub(super) fn verified_claims(token: &str, keys: &[Jwk]) -> Option<Value> {
     let (message, signature) = token.rsplit_once('.')?;
     let signature = Signature::from_slice(&BASE64.decode(signature).ok()?).ok()?;
     let mut keys = keys.iter().filter_map(verifying_key);
     keys.find(|key| key.verify(message.as_bytes(), &signature).is_ok())?;
     let (_, claims) = message.split_once('.')?;
-    Some(format!("{}.{claims}.", BASE64.encode(r#"{"alg":"ES384"}"#)))
+    serde_json::from_slice(&BASE64.decode(claims).ok()?).ok()
 }
 
 fn verifying_key(key: &Jwk) -> Option<VerifyingKey> {

@@ -4,7 +4,9 @@ use anyhow::{Context, anyhow, bail, ensure};
 use api::console::v1::OpenId;
 use jsonwebtoken::errors::{Error, ErrorKind};
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation, decode, decode_header};
+use jsonwebtoken::{
+    Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, decode_header, encode,
+};
 use serde_json::Value;
 
 use super::freshness::Vendor;
@@ -60,7 +62,7 @@ impl Expected<'_> {
     }
 
     fn verified(&self, token: &str) -> anyhow::Result<Value> {
-        let mut validation = Validation::default();
+        let mut validation = Validation::new(Algorithm::HS256);
         validation.leeway = CLOCK_TOLERANCE_S;
         validation.set_required_spec_claims(&["iss", "sub", "aud", "exp"]);
         validation.set_audience(&[self.settings.client_id.as_str()]);
@@ -71,9 +73,15 @@ impl Expected<'_> {
         }
         validation.set_issuer(&issuers);
         if es512::is_algorithm_of(token) {
-            let verified = es512::verify(token, self.keys).context(NOT_SIGNED)?;
-            validation.insecure_disable_signature_validation();
-            let decoded = decode(&verified, &DecodingKey::from_secret(&[]), &validation);
+            let claims = es512::verified_claims(token, self.keys).context(NOT_SIGNED)?;
+            // `jsonwebtoken` validates claims only with a signature that it knows. This token never leaves the function.
+            let secret = es512::NAME.as_bytes();
+            let signed = encode(
+                &Header::default(),
+                &claims,
+                &EncodingKey::from_secret(secret)?,
+            )?;
+            let decoded = decode(&signed, &DecodingKey::from_secret(secret)?, &validation);
             return Ok(decoded.map_err(|error| explained(&error))?.claims);
         }
         let header = decode_header(token).context("read the header of the ID token")?;
@@ -88,13 +96,12 @@ impl Expected<'_> {
         bail!(NOT_SIGNED)
     }
 
-    /// The token names its algorithm, so a public key must never serve as a shared secret, nor must an empty one.
+    /// The token names its algorithm, so a public key must never serve as a shared secret. `from_secret` refuses an empty one.
     fn keys_for(&self, header: &Header) -> Vec<DecodingKey> {
         let secret = self.settings.client_secret.as_bytes();
-        match (is_symmetric(header.alg), secret.is_empty()) {
-            (true, true) => Vec::new(),
-            (true, false) => vec![DecodingKey::from_secret(secret)],
-            (false, _) => self
+        match is_symmetric(header.alg) {
+            true => Vec::from_iter(DecodingKey::from_secret(secret)),
+            false => self
                 .keys
                 .iter()
                 .filter(|key| header.kid.is_none() || key.common.key_id == header.kid)
@@ -124,7 +131,7 @@ fn explained(error: &Error) -> anyhow::Error {
 #[cfg(test)]
 mod tests {
     use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
-    use jsonwebtoken::{EncodingKey, encode};
+    use ring::hmac;
     use ring::rand::SystemRandom;
     use ring::signature::{Ed25519KeyPair, KeyPair as _};
     use serde_json::json;
@@ -209,9 +216,15 @@ mod tests {
         assert!(!is_taken(&token, &other_keys, ""));
         assert!(is_taken(&token, &[other_keys, keys.clone()].concat(), ""));
 
+        // `encode` refuses an empty secret, but a forger does not.
         let shared = |secret: &str| {
-            let key = EncodingKey::from_secret(secret.as_bytes());
-            encode(&Header::new(Algorithm::HS256), &good(), &key).unwrap()
+            let parts = [json!({"alg": "HS256"}), good()];
+            let message = parts.map(|part| BASE64.encode(part.to_string())).join(".");
+            let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+            format!(
+                "{message}.{}",
+                BASE64.encode(hmac::sign(&key, message.as_bytes()))
+            )
         };
         assert!(is_taken(&shared("secret"), &keys, "secret"));
         assert!(!is_taken(&shared("other"), &keys, "secret"));

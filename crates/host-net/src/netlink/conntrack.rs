@@ -88,6 +88,6 @@ fn find<const N: usize>(attributes: &[u8], path: &[u16]) -> Option<[u8; N]> {
     let Some((kind, rest)) = path.split_first() else {
         return bytes_at(attributes, 0);
     };
-    let mut all = NlasIterator::new(attributes).flatten();
-    find(all.find(|it| it.kind() == *kind)?.value(), rest)
+    let mut all = NlasIterator::new(attributes).ok()?;
+    find(all.find(|it| it.kind_bare() == *kind)?.value(), rest)
 }

@@ -6,15 +6,17 @@
 use std::io;
 use std::net::IpAddr;
 
-use netlink_packet_core::{
-    Emitable, NLM_F_ACK, NLM_F_DUMP, NlasIterator, Parseable, ParseableParametrized,
-};
+use netlink_packet_core::{Emitable, NLM_F_ACK, NLM_F_DUMP, NlasIterator, ParseableParametrized};
 use netlink_packet_route::address::{AddressAttribute, AddressHeader, AddressMessage};
 use netlink_packet_route::link::{LinkAttribute, LinkHeader, LinkMessage};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
 use super::Client;
 
+/// The size of `struct ifinfomsg`.
+const LINK_HEADER_BYTES: usize = 16;
+/// The size of `struct ifaddrmsg`.
+const ADDRESS_HEADER_BYTES: usize = 8;
 /// The lifetime that the kernel never counts down.
 const FOREVER: u32 = u32::MAX;
 /// Most of a message about an interface is statistics and settings, which take long to read on a server with many interfaces.
@@ -51,7 +53,7 @@ impl Netlink {
 
     /// Returns when the kernel has made the change. `flags` are those of `NLM_F_*` that say whether to create or to replace.
     pub fn change(&self, request: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
-        let (kind, body) = (request.message_type(), emitted(&request));
+        let (kind, body) = (request.message_type(), emitted(&request)?);
         self.0.ask(kind, NLM_F_ACK | flags, &body, |_, _| {})
     }
 
@@ -81,7 +83,7 @@ impl Netlink {
     ) -> io::Result<Vec<T>> {
         let mut all = Vec::new();
         let each = |kind: u16, body: &[u8]| all.extend(read(kind, body));
-        let (kind, body) = (request.message_type(), emitted(&request));
+        let (kind, body) = (request.message_type(), emitted(&request)?);
         self.0.ask(kind, NLM_F_DUMP, &body, each)?;
         Ok(all)
     }
@@ -99,18 +101,18 @@ pub fn address_message(interface: u32, ip: IpAddr) -> AddressMessage {
     message
 }
 
-fn emitted(message: &impl Emitable) -> Vec<u8> {
-    let mut bytes = vec![0; message.buffer_len()];
-    message.emit(&mut bytes);
-    bytes
+fn emitted(message: &impl Emitable) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    message.emit(&mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
 }
 
 fn read_link(body: &[u8]) -> Option<LinkMessage> {
     let mut link = LinkMessage::default();
     link.header = LinkHeader::parse(body).ok()?;
-    link.attributes = NlasIterator::new(body.get(link.header.buffer_len()..)?)
-        .flatten()
-        .filter(|each| LINK_ATTRIBUTES.contains(&each.kind()))
+    link.attributes = NlasIterator::new(body.get(LINK_HEADER_BYTES..)?)
+        .ok()?
+        .filter(|each| LINK_ATTRIBUTES.contains(&each.kind_bare()))
         .filter_map(|each| LinkAttribute::parse_with_param(&each, AddressFamily::Unspec).ok())
         .collect();
     Some(link)
@@ -120,8 +122,8 @@ fn read_address(body: &[u8]) -> Option<LocalAddress> {
     let header = AddressHeader::parse(body).ok()?;
     let mut ip = None;
     let mut lifetime = FOREVER;
-    for attribute in NlasIterator::new(body.get(header.buffer_len()..)?).flatten() {
-        match AddressAttribute::parse(&attribute) {
+    for attribute in NlasIterator::new(body.get(ADDRESS_HEADER_BYTES..)?).ok()? {
+        match AddressAttribute::parse_with_param(&attribute, header.family) {
             // On a point-to-point link `Address` is the other end.
             Ok(AddressAttribute::Local(local)) => ip = Some(local),
             Ok(AddressAttribute::Address(address)) => ip = ip.or(Some(address)),
@@ -149,6 +151,9 @@ mod tests {
         let too_short = LinkAttribute::Other(DefaultNla::new(libc::IFLA_LINK, vec![1]));
         let mut link = LinkMessage::default();
         link.attributes = vec![too_short, name.clone()];
-        assert_eq!(read_link(&emitted(&link)).unwrap().attributes, [name]);
+        assert_eq!(
+            read_link(&emitted(&link).unwrap()).unwrap().attributes,
+            [name]
+        );
     }
 }

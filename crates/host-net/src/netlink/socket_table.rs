@@ -115,12 +115,12 @@ fn read_socket(body: &[u8]) -> Option<TcpSocket> {
         Some(SocketAddr::new(ip, port))
     };
     let idle_ms = NlasIterator::new(body.get(MESSAGE_BYTES..)?)
-        .flatten()
-        .find(|attribute| attribute.kind() == INET_DIAG_INFO)
+        .ok()?
+        .find(|attribute| attribute.kind_bare() == INET_DIAG_INFO)
         .and_then(|info| bytes_at(info.value(), LAST_DATA_SENT));
     let cgroup = NlasIterator::new(body.get(MESSAGE_BYTES..)?)
-        .flatten()
-        .find(|attribute| attribute.kind() == INET_DIAG_CGROUP_ID)
+        .ok()?
+        .find(|attribute| attribute.kind_bare() == INET_DIAG_CGROUP_ID)
         .and_then(|it| bytes_at(it.value(), 0));
     Some(TcpSocket {
         cgroup: cgroup.map(u64::from_ne_bytes),

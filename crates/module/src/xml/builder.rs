@@ -119,9 +119,6 @@ impl<'a> Builder<'a> {
             let name = attribute.key.as_ref();
             let at = self.lines.position_of(name).unwrap_or(at);
             let fail = |problem| ConfigError { at, problem };
-            if name.is_empty() {
-                return Err(fail(Problem::Malformed(Malformed::NamelessAttribute)));
-            }
             if read
                 .iter()
                 .any(|known| known.name.eq_ignore_ascii_case(name))
@@ -229,6 +226,7 @@ fn check(count: usize, limit: usize, what: &'static str) -> Result<(), Problem> 
 fn malformed(error: &AttrError) -> (usize, Malformed) {
     match error {
         AttrError::ExpectedEq(at) | AttrError::ExpectedValue(at) => (*at, Malformed::NoValue),
+        AttrError::ExpectedName(at) => (*at, Malformed::NamelessAttribute),
         AttrError::UnquotedValue(at) => (*at, Malformed::Unquoted),
         AttrError::ExpectedQuote(at, _) => (*at, Malformed::Unclosed),
         AttrError::Duplicated(at, _) => (*at, Malformed::Twice),

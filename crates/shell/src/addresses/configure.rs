@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use host_net::{LocalAddress, NLM_F_CREATE, NLM_F_REPLACE, Netlink};
 use netlink_packet_route::RouteNetlinkMessage::{DelAddress, NewAddress};
 use netlink_packet_route::address::{
-    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, CacheInfo,
+    AddressAttribute, AddressCacheInfo, AddressFlags, AddressHeaderFlags, AddressMessage,
 };
 
 use super::AddressError;
@@ -16,13 +16,13 @@ use super::AddressError;
 /// The kernel cannot renew only an existing address, so this brings an address back that has just expired.
 pub(super) fn hold(netlink: &Netlink, interface: u32, ip: IpAddr, seconds: u32) -> io::Result<()> {
     let mut message = address_message(interface, ip);
-    let mut flags = AddressFlags::Noprefixroute;
+    let mut flags = AddressFlags::NoPrefixRoute;
     if ip.is_ipv6() {
         // The kernel's own duplicate detection would keep the address unusable for a second.
-        flags |= AddressFlags::Nodad;
-        message.header.flags |= AddressHeaderFlags::Nodad;
+        flags |= AddressFlags::NoDad;
+        message.header.flags |= AddressHeaderFlags::NoDad;
     }
-    let mut lifetime = CacheInfo::default();
+    let mut lifetime = AddressCacheInfo::default();
     lifetime.ifa_valid = seconds;
     // The kernel prefers the newest IPv6 address as the source of every connection of this server, unless it is deprecated.
     lifetime.ifa_preferred = if ip.is_ipv6() { 0 } else { seconds };

@@ -99,7 +99,7 @@ fn targets(interface: u32, members: &[IpAddr]) -> io::Result<Vec<(bool, IpAddr)>
     for message in netlink.dump(GetNeighbour(NeighbourMessage::default()))? {
         if let NewNeighbour(entry) = message
             && entry.header.ifindex == interface
-            && entry.header.state != NeighbourState::Noarp
+            && entry.header.state != NeighbourState::NoArp
         {
             neighbours.push(entry);
         }

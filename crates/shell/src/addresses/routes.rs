@@ -98,7 +98,7 @@ fn twin(route: &RouteMessage, ip: Ipv4Addr) -> RouteMessage {
     use RouteAttribute::{Destination, Gateway, Metrics, Oif, Priority, Via};
     let mut twin = route.clone();
     twin.header.protocol = PROTOCOL;
-    twin.header.flags &= RouteFlags::Onlink;
+    twin.header.flags &= RouteFlags::OnLink;
     twin.attributes.retain(|each| {
         matches!(
             each,
@@ -125,14 +125,11 @@ fn missing_network(
         return None;
     }
     let mut route = RouteMessage::default();
-    route.header = RouteHeader {
-        address_family: AddressFamily::Inet,
-        destination_prefix_length: length,
-        table: RouteHeader::RT_TABLE_MAIN,
-        scope: RouteScope::Link,
-        kind: RouteType::Unicast,
-        ..RouteHeader::default()
-    };
+    route.header.address_family = AddressFamily::Inet;
+    route.header.destination_prefix_length = length;
+    route.header.table = RouteHeader::RT_TABLE_MAIN;
+    route.header.scope = RouteScope::Link;
+    route.header.kind = RouteType::Unicast;
     route.attributes = vec![destination, RouteAttribute::Oif(interface)];
     Some(route)
 }

@@ -187,7 +187,7 @@ impl Member {
                 Some(call())
             }
             Message::Propose { .. } => Some(call()),
-            Message::Raft(_) if to_run.is_none() => Some(call()).filter(|_| is_open),
+            Message::Raft(_) if to_run.is_none() => is_open.then_some(call()),
             _ => return Some(message),
         };
         if relation == Some(Relation::Together) {

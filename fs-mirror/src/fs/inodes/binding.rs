@@ -56,7 +56,7 @@ impl Binding {
     pub(crate) fn remove_name(&self) -> bool {
         let less = |names: u32| Some(names.saturating_sub(1));
         self.names
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less)
             .is_ok_and(|before| before <= 1)
     }
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fuser::{
-    Errno, FileAttr, FileHandle, FopenFlags, Generation, ReplyAttr, ReplyCreate, ReplyEmpty,
-    ReplyEntry, ReplyWrite,
+    Errno, FileAttr, FileHandle, FopenFlags, Generation, ReplyAttr, ReplyCopyFileRange,
+    ReplyCreate, ReplyEmpty, ReplyEntry, ReplyWrite,
 };
 
 use crate::fs::HandleId;
@@ -19,6 +19,13 @@ pub enum Answer {
     WriteOutcome {
         /// The request.
         reply: ReplyWrite,
+        /// The number of bytes.
+        bytes: u32,
+    },
+    /// Bytes copied from one file to another.
+    Copied {
+        /// The request.
+        reply: ReplyCopyFileRange,
         /// The number of bytes.
         bytes: u32,
     },
@@ -71,6 +78,7 @@ impl Answer {
         match self {
             Answer::Done(reply) => reply.ok(),
             Answer::WriteOutcome { reply, bytes } => reply.written(bytes),
+            Answer::Copied { reply, bytes } => reply.copied(bytes.into()),
             Answer::WriteFailed(reply, errno) => reply.error(errno),
             Answer::Entry {
                 reply,
@@ -100,6 +108,7 @@ impl Answer {
             Answer::WriteOutcome { reply, .. } | Answer::WriteFailed(reply, _) => {
                 reply.error(Errno::EIO)
             }
+            Answer::Copied { reply, .. } => reply.error(Errno::EIO),
             Answer::Entry { reply, .. } => reply.error(Errno::EIO),
             Answer::Attributes { reply, .. } => reply.error(Errno::EIO),
             Answer::Created { reply, .. } => reply.error(Errno::EIO),

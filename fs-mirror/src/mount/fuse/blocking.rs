@@ -67,7 +67,7 @@ impl BlockingRequests {
 
     fn reserve(&self, threads_max: usize) -> Option<Reserved<'_>> {
         let (order, add) = (Ordering::Relaxed, |it| (it < threads_max).then_some(it + 1));
-        self.reserved.fetch_update(order, order, add).ok()?;
+        self.reserved.try_update(order, order, add).ok()?;
         Some(Reserved(&self.reserved))
     }
 }

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use fuser::{FileAttr, FileType, INodeNo, Request, TimeOrNow};
+use fuser::{FileAttr, FileType, INodeNo, Mode, Request, TimeOrNow};
 
 use crate::fs::{Caller, Errno, KernelAttributes, NewObject, NodeId, TimeChange};
 use crate::stream::change::Time;
@@ -133,14 +133,24 @@ pub(crate) fn new_object<'a>(
     req: &Request,
     parent: INodeNo,
     name: &'a OsStr,
-    mode: u32,
-    umask: u32,
+    kind: FileType,
+    mode: Mode,
+    umask: Mode,
 ) -> NewObject<'a> {
+    let kind = match kind {
+        FileType::Directory => libc::S_IFDIR,
+        FileType::Symlink => libc::S_IFLNK,
+        FileType::NamedPipe => libc::S_IFIFO,
+        FileType::Socket => libc::S_IFSOCK,
+        FileType::CharDevice => libc::S_IFCHR,
+        FileType::BlockDevice => libc::S_IFBLK,
+        FileType::RegularFile => libc::S_IFREG,
+    };
     NewObject {
         parent: NodeId(parent.0),
         name: name.as_bytes(),
-        mode,
-        umask,
+        mode: kind | u32::from(mode.bits()),
+        umask: umask.bits().into(),
         caller: caller(req),
     }
 }

@@ -14,7 +14,7 @@ use farm_filter::{
     BUCKETS, BucketSet, Delivery, Filter, GROUPS_MAX, Health, HookChoice, Mac, SelfTest, Settings,
 };
 use module::Configuration;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RecursiveRwLock};
 
 use crate::core::farm::table::{rules_of, table_of};
 use crate::member::Member;
@@ -40,7 +40,7 @@ pub(super) struct Attached {
     /// [`FarmRecord::layout`] of its rules.
     layout: u64,
     /// `None` once it is detached.
-    filter: RwLock<Option<Filter>>,
+    filter: RecursiveRwLock<Option<Filter>>,
     known: Mutex<Findings>,
 }
 
@@ -108,7 +108,7 @@ impl Attached {
             lan,
             delivery,
             layout: farm.layout,
-            filter: RwLock::new(Some(filter)),
+            filter: RecursiveRwLock::new(Some(filter)),
             known: Mutex::new(Findings {
                 record: None,
                 dealt_at: now,
@@ -303,7 +303,7 @@ impl Attached {
 
     /// A reader does not queue behind `detach`, which may be waiting for the end of a self-test.
     fn with<T>(&self, work: impl FnOnce(&Filter) -> T) -> Option<T> {
-        self.filter.read_recursive().as_ref().map(work)
+        self.filter.read().as_ref().map(work)
     }
 }
 

@@ -136,7 +136,7 @@ pub(crate) fn directly(
 async fn send(member: &Member, to: ServerId, call: Call, origin: Option<ServerId>) -> Outcome {
     let channel = match dial(member, to).await {
         Ok(channel) => channel,
-        Err(missed) => return missed,
+        Err(why) => return missed(why, false),
     };
     let mut client = PeerClient::new(channel);
     let answered = match call {
@@ -176,7 +176,7 @@ async fn send(member: &Member, to: ServerId, call: Call, origin: Option<ServerId
 async fn over(member: &Member, via: ServerId, to: ServerId, call: Call) -> Outcome {
     let channel = match dial(member, via).await {
         Ok(channel) => channel,
-        Err(missed) => return missed,
+        Err(why) => return missed(why, false),
     };
     let request = RelayRequest {
         to: to.0,
@@ -196,7 +196,7 @@ async fn over(member: &Member, via: ServerId, to: ServerId, call: Call) -> Outco
     }
 }
 
-async fn dial(member: &Member, to: ServerId) -> Result<Channel, Outcome> {
+async fn dial(member: &Member, to: ServerId) -> Result<Channel, String> {
     let state = member.state();
     let addresses = state
         .members
@@ -204,7 +204,7 @@ async fn dial(member: &Member, to: ServerId) -> Result<Channel, Outcome> {
         .map(|each| each.addresses.clone())
         .unwrap_or_default();
     let dialled = member.dialer.channel(to, &addresses).await;
-    dialled.map_err(|error| missed(chain(error), false))
+    dialled.map_err(chain)
 }
 
 fn missed(why: String, may_be_under_way: bool) -> Outcome {

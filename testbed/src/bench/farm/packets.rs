@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use aya::Ebpf;
-use aya::programs::tc::{NlOptions, TcAttachOptions};
-use aya::programs::{SchedClassifier, TcAttachType, Xdp, XdpMode};
+use aya::programs::tc::{NlOptions, TcAttach, TcAttachType};
+use aya::programs::{SchedClassifier, Xdp, XdpMode};
 use farm_filter::{Filter, HookChoice, Mac};
 
 use super::stand::{CLUSTER_MAC, FarmStand, PORT, table};
@@ -94,7 +94,7 @@ fn attach_floors(
         xdp.load()?;
         stand
             .network(server)?
-            .within(|| Ok(xdp.attach("lan1", XdpMode::Driver)?))?;
+            .within(|| Ok(xdp.attach(c"lan1", XdpMode::Driver)?))?;
     }
     let tc: &mut SchedClassifier = object
         .program_mut("tc_drop")
@@ -102,10 +102,13 @@ fn attach_floors(
         .try_into()?;
     tc.load()?;
     stand.sh(tc_server, "tc qdisc add dev lan1 clsact")?;
-    let below_clsact = TcAttachOptions::Netlink(NlOptions::default());
+    let below_clsact = TcAttach::Netlink {
+        parent: TcAttachType::Ingress.into(),
+        options: NlOptions::default(),
+    };
     let link = stand
         .network(tc_server)?
-        .within(|| Ok(tc.attach_with_options("lan1", TcAttachType::Ingress, below_clsact)?))?;
+        .within(|| Ok(tc.attach(c"lan1", below_clsact)?))?;
     // The filter ends with the lab. aya would detach it by interface index in the namespace of this thread.
     std::mem::forget(tc.take_link(link)?);
     Ok(object)

@@ -4,7 +4,7 @@ use super::files::{Marker, nanoseconds};
 use super::{FileOptions, Latencies, Measurement, measurement, sqlite};
 use anyhow::{Context as _, ensure};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;

@@ -4,7 +4,7 @@ use super::files::{threads, timed};
 use super::{FileOptions, Latencies, Measurement, measurement};
 use anyhow::{Context as _, ensure};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rusqlite::Connection;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -45,7 +45,7 @@ impl Caller {
         Ok(Caller {
             chain: chain.collect::<Result<_, _>>()?,
             key: PrivateKeyDer::from_pem_file(identity.join("server.key"))?,
-            provider: Arc::new(rustls::crypto::ring::default_provider()),
+            provider: http_client::crypto_provider(),
             host,
             greeting: Vec::new(),
         })

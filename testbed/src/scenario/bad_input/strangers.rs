@@ -198,7 +198,7 @@ enum Met {
 
 /// Completes the handshake and sends nothing more. A caller that gets no refusal within `patience` was let in.
 fn knock(card: &Card, protocol: &[&[u8]], patience: Duration) -> anyhow::Result<Met> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = http_client::crypto_provider();
     let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()

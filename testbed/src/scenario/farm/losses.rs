@@ -6,7 +6,7 @@ use crate::oracle::answers::AnswerCapture;
 use crate::scenario::Arena;
 use crate::scenario::figures::Figures;
 use module::Delivery;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
 /// A running farm, and the server that will be lost.

@@ -17,7 +17,7 @@ use crate::scenario::figures::Figures;
 use crate::scenario::upgrade;
 use anyhow::Context as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use runner::Runner;
 use std::time::Instant;
 use step::Server::{self, S1, S2};

@@ -5,7 +5,7 @@ use consensus::state::{
     ClusterState, FarmSettings, Incarnation, MemberKind, PackageHash, Proposal,
 };
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::*;
 use crate::story::{S1, S2, Story, member};

@@ -70,7 +70,7 @@ impl PortLoss {
                         .min(growth_max);
                 let is_due = startup.is_some_and(|it| now >= since.0 + limit + 2 * it);
                 self.failures += u32::from(is_due);
-                self.idle_since = Some(since).filter(|_| !is_due);
+                self.idle_since = (!is_due).then_some(since);
                 self.has_failed |= is_due;
                 is_due
             }

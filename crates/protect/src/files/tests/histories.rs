@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::fs::XattrFlags;
 
 use super::site::{ACL, Fault, Site, Tree, VOLUME, acl};

@@ -1,7 +1,6 @@
 //! The note that says since when others may be missing after a power loss.
 
 use std::fs;
-use std::os::fd::AsFd as _;
 use std::time::SystemTime;
 
 use super::*;

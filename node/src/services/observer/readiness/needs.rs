@@ -94,7 +94,7 @@ impl Named {
                 self.units.extend(units.map(|unit| (*unit).to_owned()));
             }
             [program, ..] if INSTALLED.iter().any(|top| program.starts_with(top)) => {
-                self.add_programs(Some(*program).filter(|_| !line.contains("||")));
+                self.add_programs((!line.contains("||")).then_some(*program));
             }
             _ => {}
         }

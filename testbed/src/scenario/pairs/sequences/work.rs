@@ -4,7 +4,7 @@
 use super::step::Server;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// The call of the API, and the arguments of `skcli`. The worker fills in `EPOCH`, `PACKAGE` and `SET`.
 pub(super) type Command = (&'static str, &'static str);
