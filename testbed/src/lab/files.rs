@@ -1,6 +1,6 @@
 //! Directories of a lab, and where programs are found.
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -182,24 +182,22 @@ pub(super) fn program(name: &str) -> anyhow::Result<PathBuf> {
     if running.file_name().is_some_and(|n| n == name) {
         return Ok(running);
     }
-    let beside = running.parent().unwrap_or(Path::new("/"));
-    // Test programs are built one level below the programs they test.
-    let above = beside.parent().filter(|_| beside.ends_with("deps"));
-    let places = std::env::var_os(PROGRAMS_ENV)
-        .map(PathBuf::from)
+    // Cargo builds test programs below `build`, which is beside the programs that they test.
+    let build = running
+        .ancestors()
+        .find(|path| path.ends_with("build") && path.with_file_name(".cargo-lock").exists());
+    let beside = build.unwrap_or(&running).with_file_name(name);
+    let chosen = std::env::var_os(PROGRAMS_ENV).map(|place| Path::new(&place).join(name));
+    chosen
         .into_iter()
-        .chain(above.map(Path::to_owned))
-        .chain([beside.to_owned()]);
-    for place in places {
-        let path = place.join(name);
-        if path.is_file() {
-            return Ok(path);
-        }
-    }
-    bail!(
-        "{name} is not in {}: build it (cargo build --workspace) or set {PROGRAMS_ENV}",
-        above.unwrap_or(beside).display()
-    )
+        .chain([beside.clone()])
+        .find(|path| path.is_file())
+        .with_context(|| {
+            format!(
+                "{} is missing: build it (cargo build --workspace) or set {PROGRAMS_ENV}",
+                beside.display()
+            )
+        })
 }
 
 /// A program of the system, by its name.
