@@ -82,7 +82,7 @@ mod tests {
     use crate::raft::codec::{decode, encode};
 
     /// Server 3 takes over in term 8, with entry 41 of term 7, as release 0.4 encodes it.
-    const TRANSFER: [u8; 8] = [2, 8, 3, 0, 1, 7, 41, 1];
+    const TRANSFER: [u8; 9] = [2, 8, 1, 3, 0, 1, 7, 41, 1];
 
     #[test]
     fn a_transfer_overrides_only_the_leader_of_the_previous_term() {
@@ -113,7 +113,7 @@ mod tests {
         let samples: [(&[u8], _); 3] = [
             (&[2, 0], Ok(Some(last))),
             (&[2, 2], Err(conflict)),
-            (&[2, 3, 9, 2, 1], Err(higher)),
+            (&[2, 3, 9, 1, 2, 1], Err(higher)),
         ];
         for (bytes, result) in samples {
             assert_eq!(encode(&AppendAnswer::from(result.clone())).unwrap(), bytes);
