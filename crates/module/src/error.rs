@@ -353,8 +353,8 @@ pub enum Problem {
 /// The ways in which a file is not XML.
 #[derive(Debug, thiserror::Error)]
 pub enum Malformed {
-    /// Tags, comments or references.
-    #[error("{0}")]
+    /// Tags, comments or references. The error itself names only its class.
+    #[error("{}", std::error::Error::source(.0).unwrap_or(.0))]
     Syntax(#[from] quick_xml::Error),
     /// Attributes.
     #[error("attribute without a name")]

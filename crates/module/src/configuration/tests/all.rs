@@ -72,9 +72,7 @@ fn what_follows_from_a_mistake_is_not_reported() {
         ),
         (
             "<safe><a></safe>",
-            &[
-                "line 1, column 10: not well-formed XML: ill-formed document: expected `</a>`, but `</safe>` was found",
-            ],
+            &["line 1, column 10: not well-formed XML: expected `</a>`, but `</safe>` was found"],
         ),
     ];
     for (text, expected) in cases {

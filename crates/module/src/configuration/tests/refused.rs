@@ -55,7 +55,7 @@ fn what_is_not_xml() {
         ),
         (
             "<safe>\n  <service mode=\"mirror\">\n</safe>".into(),
-            "line 3, column 1: not well-formed XML: ill-formed document: expected `</service>`, but `</safe>` was found",
+            "line 3, column 1: not well-formed XML: expected `</service>`, but `</safe>` was found",
         ),
         (
             "<safe>\n<service>".into(),
@@ -63,7 +63,7 @@ fn what_is_not_xml() {
         ),
         (
             "<safe>\n<service mode=\"mirror".into(),
-            "line 2, column 1: not well-formed XML: syntax error: attribute value not closed: `\"` not found before end of input",
+            "line 2, column 1: not well-formed XML: attribute value not closed: `\"` not found before end of input",
         ),
         (
             "<safe>\n<service mode=mirror/></safe>".into(),
@@ -103,7 +103,7 @@ fn what_is_not_xml() {
         ),
         (
             "<safe><!-- never closed".into(),
-            "line 1, column 7: not well-formed XML: syntax error: comment not closed: `-->` not found before end of input",
+            "line 1, column 7: not well-formed XML: comment not closed: `-->` not found before end of input",
         ),
     ]);
 }
