@@ -43,6 +43,9 @@ pub struct TuningValues {
     pub logs_resynced_files: bool,
     /// Counts from the next mount of the primary.
     pub cache: CacheMode,
+    /// `RENAME_WHITEOUT` works, so that the mount can hold the upper directory of an overlay. A secondary of release 0.4 would
+    /// close the session at such a rename. Counts from the next mount of the primary.
+    pub allows_whiteouts: bool,
     /// A secondary that may acknowledge on receipt (R16) does so for syncs too.
     pub syncs_on_receipt: bool,
     /// Threads of a secondary that compare and write, beside the receiving one. Counts from the next session.
@@ -70,6 +73,7 @@ impl Default for TuningValues {
             resume_point_interval: Duration::from_secs(1),
             logs_resynced_files: false,
             cache: CacheMode::default(),
+            allows_whiteouts: false,
             syncs_on_receipt: false,
             workers: 2,
             acknowledge_max: Duration::from_secs(30),

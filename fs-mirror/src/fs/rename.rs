@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rustix::fs::{FileType, RenameFlags, renameat_with};
 
 use crate::copy::errno::Errno;
+use crate::fs::Caller;
 use crate::fs::Changed;
 use crate::fs::Fs;
 use crate::fs::SMALL_CHANGE_BYTES;
@@ -28,7 +29,7 @@ pub struct Renaming<'a> {
     pub new_parent: NodeId,
     /// The new name.
     pub new_name: &'a [u8],
-    /// `RENAME_NOREPLACE`, `RENAME_EXCHANGE` or 0.
+    /// The flags of `renameat2(2)`.
     pub flags: u32,
 }
 
@@ -36,7 +37,7 @@ impl<C: Completion> Fs<C> {
     /// `renameat2(2)`.
     ///
     /// # Errors
-    /// As the system call; EINVAL for flags other than the two; EXDEV between local and replicated files.
+    /// As the system call; EINVAL for `RENAME_WHITEOUT` unless the tuning allows it; EXDEV between local and replicated files.
     pub fn rename(&self, renaming: Renaming<'_>) -> Result<Changed<()>, Errno> {
         let Renaming {
             parent,
@@ -48,7 +49,9 @@ impl<C: Completion> Fs<C> {
         names::check(name)?;
         names::check(new_name)?;
         let mode = RenameFlags::from_bits_retain(flags);
-        if !(RenameFlags::NOREPLACE | RenameFlags::EXCHANGE).contains(mode) {
+        let mut allowed = RenameFlags::NOREPLACE | RenameFlags::EXCHANGE;
+        allowed.set(RenameFlags::WHITEOUT, self.role().allows_whiteouts);
+        if !allowed.contains(mode) {
             return Err(Errno::INVAL);
         }
         self.admit_change(SMALL_CHANGE_BYTES)?;
@@ -74,6 +77,9 @@ impl<C: Completion> Fs<C> {
         let (old, new) = ((&**from, name), (&**to, new_name));
         self.mark_move(old, Some(new))?;
         self.mark_move(new, mode.contains(RenameFlags::EXCHANGE).then_some(old))?;
+        if mode.contains(RenameFlags::WHITEOUT) {
+            self.mark_creation(old, false)?;
+        }
         let rename = || renameat_with(&*from.fd()?, name, &*to.fd()?, new_name, mode);
         // ext4 begins to write a file back when it replaces another one.
         self.checked("rename", self.calls.lengthy("rename", rename))?;
@@ -101,7 +107,37 @@ impl<C: Completion> Fs<C> {
         }
         self.mark_times(&from);
         self.mark_times(&to);
+        if mode.contains(RenameFlags::WHITEOUT) {
+            return Ok(Changed::new(
+                self.register_whiteout(&from, name, ticket)?,
+                (),
+            ));
+        }
         Ok(Changed::new(ticket, ()))
+    }
+
+    /// Each server has created its own whiteout in the same step as the rename. The creation that follows only binds that of the
+    /// secondary, and gives it the same attributes. Returns the last ticket.
+    fn register_whiteout(
+        &self,
+        parent: &Arc<Inode>,
+        name: &[u8],
+        renamed: Ticket,
+    ) -> Result<Ticket, Errno> {
+        if renamed == Ticket::NotShipped {
+            return Ok(renamed);
+        }
+        let stat = self.checked("stat", self.stat_child(parent, name))?;
+        let owner = Caller {
+            uid: stat.st_uid,
+            gid: stat.st_gid,
+        };
+        let whiteout = self.register(parent, name, stat.st_mode, owner)?;
+        self.release_node(whiteout.inode.node, 1);
+        Ok(match whiteout.ticket {
+            Ticket::NotShipped => renamed,
+            created => created,
+        })
     }
 
     /// XFS moves the time of a directory that an exchange gives another parent.
@@ -176,7 +212,7 @@ impl<C: Completion> Fs<C> {
         from: &Inode,
         to: &Inode,
     ) -> Result<Replaced, Errno> {
-        if renaming.flags != 0 {
+        if renaming.flags & !RenameFlags::WHITEOUT.bits() != 0 {
             return Ok(Replaced::Nothing);
         }
         let Some(victim) = self.victim(place, to, renaming.new_name)? else {

@@ -10,6 +10,7 @@ use crate::{CacheMode, Copy, Gate};
 pub(super) struct Role<C: Completion> {
     pub(super) access: MountAccess,
     pub(super) cache: CacheMode,
+    pub(super) allows_whiteouts: bool,
     pub(super) gate: Arc<Gate>,
     pub(super) shipping: Arc<dyn Shipping<C>>,
     pub(super) on_fault: OnFault,
@@ -30,6 +31,7 @@ impl<C: Completion> Role<C> {
         Role {
             access,
             cache,
+            allows_whiteouts: copy.tuning().get().allows_whiteouts,
             gate,
             shipping,
             on_fault,

@@ -22,6 +22,7 @@ mod room;
 mod tuning;
 mod verify;
 mod waiting;
+mod whiteouts;
 
 use std::process::Command;
 use std::sync::mpsc;

@@ -130,7 +130,7 @@ pub enum Change<'a> {
         new_parent: FileId,
         /// The new name.
         new_name: &'a [u8],
-        /// `RENAME_NOREPLACE`, `RENAME_EXCHANGE` or 0.
+        /// `RENAME_NOREPLACE`, `RENAME_EXCHANGE` and `RENAME_WHITEOUT`. A `Create` of the whiteout follows the last one.
         flags: u32,
     },
     /// Bytes written to a file.

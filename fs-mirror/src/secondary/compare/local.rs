@@ -43,7 +43,7 @@ pub(crate) fn before_rename(
         return Ok(());
     };
     let flags = RenameFlags::from_bits_retain(flags);
-    if flags.is_empty() {
+    if (flags - RenameFlags::WHITEOUT).is_empty() {
         before_removal(tree, to)?;
     }
     let old = tree.directory(from.parent)?.fd()?;

@@ -354,6 +354,13 @@ impl ObjectTree {
 /// An object before it loses a name, and what keeps it.
 type UnlinkedObject = (Arc<Object>, Arc<OwnedFd>);
 
+/// Whether a rename with `RENAME_WHITEOUT` has already left its device at `name`.
+fn is_whiteout(directory: &OwnedFd, name: &[u8]) -> bool {
+    rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| {
+        FileType::from_raw_mode(stat.st_mode).is_char_device() && stat.st_rdev == 0
+    })
+}
+
 fn make_node(
     directory: &OwnedFd,
     name: &[u8],
@@ -377,6 +384,7 @@ fn make_node(
         }
         Kind::Fifo => node(FileType::Fifo, 0),
         Kind::Socket => node(FileType::Socket, 0),
+        Kind::CharDevice { rdev: 0 } if is_whiteout(directory, name) => Ok(()),
         Kind::CharDevice { rdev } => node(FileType::CharacterDevice, rdev),
         Kind::BlockDevice { rdev } => node(FileType::BlockDevice, rdev),
     }

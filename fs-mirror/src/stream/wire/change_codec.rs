@@ -9,7 +9,7 @@ use crate::stream::wire::{
 };
 
 /// `RENAME_NOREPLACE | RENAME_EXCHANGE`.
-const RENAME_FLAGS: u32 = 0b11;
+const RENAME_FLAGS: u32 = 0b111;
 /// `FALLOC_FL_*`: keep size, punch hole, collapse, zero, insert, unshare.
 const ALLOCATE_MODES: u32 = 0b111_1011;
 const MODE_MAX: u32 = 0o7777;
