@@ -18,7 +18,7 @@ Requires: /usr/bin/mount
 Requires(pre): coreutils, grep
 Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd, coreutils, systemd
 Requires(preun): systemd
-Recommends: ca-certificates
+Recommends: ca-certificates, systemd-container, iproute-tc, rsync
 Suggests: net-snmp-utils
 
 %description

@@ -469,6 +469,7 @@ export interface ModuleAvailability {
 
 export interface ModuleConnection {
   addresses: Array<string>;
+  is_whole_server: boolean;
   password_file?: string | null;
   port?: number | null;
   projects: Array<string>;
@@ -663,6 +664,7 @@ export interface ProtectOptions {
   standby?: string;
   units?: Array<string>;
   vm?: string;
+  whole_server?: boolean;
   without?: Array<string>;
 }
 

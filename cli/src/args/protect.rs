@@ -9,8 +9,8 @@ use super::values::module_name;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100\n  skcli protect nginx --farm --address 10.0.1.101\n  skcli protect --compose wiki --address 10.0.1.102\n  skcli protect --vm erp",
-    group = clap::ArgGroup::new("application").args(["units", "compose"]).multiple(true)
+    after_help = "Examples, on the server where the application runs:\n  skcli protect shop.service postgresql --address 10.0.1.100\n  skcli protect nginx --farm --address 10.0.1.101\n  skcli protect --compose wiki --address 10.0.1.102\n  skcli protect --vm erp\n  skcli protect --whole-server --address 10.0.1.103",
+    group = clap::ArgGroup::new("application").args(["units", "compose", "whole_server"]).multiple(true)
 )]
 pub(crate) struct Protect {
     /// The systemd units of the application. Without any, list the services, projects and guests of this server
@@ -23,7 +23,11 @@ pub(crate) struct Protect {
     #[arg(long, value_name = "GUEST", value_parser = clap::builder::NonEmptyStringValueParser::new(),
         conflicts_with_all = ["units", "address", "dir", "file", "local", "without", "no_data", "logins", "host_name", "replace_standby"])]
     pub(crate) vm: Option<String>,
-    /// A free IP address that follows the application, or `none`
+    /// This server with everything that runs on it, as a system container
+    #[arg(long, requires = "address",
+        conflicts_with_all = ["units", "compose", "vm", "farm", "dir", "file", "no_data", "logins", "host_name", "replace_standby"])]
+    pub(crate) whole_server: bool,
+    /// A free IP address that follows the application, or `none`. A whole server can also keep its own
     #[arg(long, value_name = "IP", requires = "application")]
     pub(crate) address: Option<String>,
     /// Run the application on all servers, with the settings and content of this one
@@ -37,7 +41,7 @@ pub(crate) struct Protect {
         requires = "farm"
     )]
     pub(crate) servers: Vec<String>,
-    /// Name of the module [default: that of the first project or unit, or of the guest]
+    /// Name of the module [default: that of the first project or unit, that of the guest, or SERVER-system]
     #[arg(long, value_parser = module_name)]
     pub(crate) name: Option<String>,
     /// The second server, in a cluster of more than two
@@ -52,7 +56,7 @@ pub(crate) struct Protect {
     /// Neither replicate nor compare this path; may be repeated
     #[arg(long, value_name = "PATH")]
     pub(crate) local: Vec<String>,
-    /// Leave this timer or socket out; may be repeated
+    /// Leave this timer or socket out, or leave this unit of a whole server with the host; may be repeated
     #[arg(long, value_name = "UNIT")]
     pub(crate) without: Vec<String>,
     /// The application keeps no data: replicate nothing

@@ -105,6 +105,9 @@ pub(crate) fn checked(file: &Path, checked: &Checked) -> String {
             format!("{}, in {}", compose.names(), compose.engine.name()),
         );
     }
+    if let Some(system) = &configuration.system {
+        line("system", system.directory.display().to_string());
+    }
     if !configuration.units.is_empty() {
         line("units", configuration.units.names.join(" "));
     }

@@ -64,7 +64,7 @@ fn units(view: &ServicesView) -> String {
             service.unit, service.description
         );
     }
-    text + "next: skcli protect UNIT --address IP\n"
+    text + "next: skcli protect UNIT --address IP\nor all of them: skcli protect --whole-server --address IP\n"
 }
 
 pub(crate) fn coverage(module: &str, view: &CoverageView) -> String {

@@ -36,6 +36,18 @@ pub(super) async fn exec(args: &Exec, daemon: &DaemonClient) -> Result<u8, Failu
         .filter(|_| daemon.console().is_none())
     {
         use std::os::unix::process::CommandExt as _;
+        if package.configuration().is_whole_server() {
+            let mut inside = protect::system::runtime::enter(&module)
+                .map_err(|error| failure(error.why))?
+                .args(&words)
+                .into_command();
+            let terminal = std::env::var_os("TERM").map(|value| ("TERM", value));
+            let source = inside
+                .stdin(std::process::Stdio::inherit())
+                .envs(terminal)
+                .exec();
+            return Err(Failure::io("run", "nsenter")(source));
+        }
         if let Some(name) = host_name {
             let wrapper =
                 protect::host_name::wrapper(root, &module, &name).map_err(|it| failure(it.why))?;

@@ -48,6 +48,7 @@ pub(crate) async fn protect(
         without: args.without.clone(),
         no_data: args.no_data,
         farm: args.farm,
+        whole_server: args.whole_server,
         servers: args.servers.clone(),
         replace_standby: args.replace_standby,
         host_name: args.host_name,
@@ -65,6 +66,8 @@ pub(crate) async fn protect(
     if show_and_ask(plan, &args.sure, output)? {
         let work = if args.vm.is_some() {
             "adopting the guest"
+        } else if args.whole_server {
+            "copying the system, then restarting its services in a container"
         } else if args.farm {
             "copying the files, and starting the application on one server after another"
         } else {

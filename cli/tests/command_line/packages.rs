@@ -133,7 +133,7 @@ fn bad_configurations_are_found_before_anything_is_sent() {
     );
     let file = format!("{directory}/conf/userconfig.xml");
     let expected = format!(
-        "error: {file}:2:25: unknown element <vipp> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose; did \
+        "error: {file}:2:25: unknown element <vipp> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose, system; did \
          you mean \"vip\"?\nerror: {file}:3:6: async=\"sync\" of <rfs>; allowed: none, second, semisync\n  next: skcli module check {file}\n"
     );
     for command in [

@@ -51,6 +51,8 @@ struct ProtectOptions {
     compose: Vec<String>,
     /// A guest of libvirt, instead of units and an address.
     vm: String,
+    /// This server as a system container, instead of units.
+    whole_server: bool,
     /// The virtual IP, or `none`.
     address: String,
     name: String,
@@ -81,6 +83,7 @@ async fn protect(
         module: options.name,
         units: options.units,
         vm: options.vm,
+        whole_server: options.whole_server,
         compose: options.compose,
         address: options.address,
         standby: options.standby,

@@ -106,6 +106,8 @@ struct ModuleConnection {
     units: Vec<String>,
     /// Those of `<compose>`.
     projects: Vec<String>,
+    /// Whether it has `<system>`.
+    is_whole_server: bool,
 }
 
 /// How clients connect: address, port, and where the password is
@@ -128,6 +130,7 @@ async fn module_connection(
             .iter()
             .flat_map(|it| it.projects.clone())
             .collect(),
+        is_whole_server: package.configuration().is_whole_server(),
         addresses: told.addresses,
         port: told.port,
         user: told.user,

@@ -95,6 +95,34 @@ function protectGuest(server, vm) {
   });
 }
 
+/** @param {string} server */
+function protectServer(server) {
+  const others = members.value.filter((each) => !each.is_witness && each.name !== server);
+  ask({
+    title: own("protectServerTitle", { server }),
+    confirm: own("protect"),
+    // A dry run measures all files of the server.
+    isTriedByHand: true,
+    initial: { name: `${server.replace(/\W/g, "-")}-system`, address: "", standby: others[0]?.name ?? "", without: "" },
+    fields: ({ bind }) => html`
+      <div class="columns">
+        <${NameField} ...${bind("name")} />
+        <${Field} label=${t("address")} hint=${own("systemAddress")} required ...${bind("address")} />
+      </div>
+      ${others.length > 1 && html`<${OneOf} label=${own("standby")} options=${named(others)} ...${bind("standby")} />`}
+      <details>
+        <summary>${own("corrections")}</summary>
+        <${Field} tag="textarea" rows="2" label=${own("leaveOnHost")} ...${bind("without")} />
+      </details>`,
+    order: ({ without, ...rest }, approved) => ({
+      method: "POST",
+      path: "/services/protect",
+      json: { ...rest, whole_server: true, without: paths(without), plan_digest: approved?.plan_digest },
+    }),
+    after: (_, values) => navigate(`#/modules/${values.name}`),
+  });
+}
+
 export function RunningServices() {
   /** @type {Loaded<ServicesView>} */
   const answer = useAnswer({ path: "/services" });
@@ -113,11 +141,17 @@ export function RunningServices() {
     <button class="card tile" onClick=${() => protect(view, [], [name])}>
       <b translate=${false}>${name}</b> <small translate=${false}>${[engine, ...services].join(" · ")}</small>
     </button>`;
+  /** @param {ServicesView} view */
+  const serverTile = ({ server }) => html`
+    <button class="card tile" onClick=${() => protectServer(server)}>
+      <b>${own("wholeServer")}</b> <small>${own("aboutWholeServer")}</small>
+    </button>`;
   return loaded(answer, (view) => {
     const tiles = [
       ...(view.guests ?? []).map((each) => guestTile(view, each)),
       ...(view.projects ?? []).map((each) => projectTile(view, each)),
       ...view.services.map((each) => tile(view, each)),
+      ...(view.services.length > 0 ? [serverTile(view)] : []),
     ];
     return html`
       <h2>${own("runningOn", { server: view.server })}</h2>

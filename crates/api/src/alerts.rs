@@ -257,6 +257,14 @@ kinds! {
         each server, after 60 s, next "skcli cluster check    # after fixing that on {member}"
         en "{member} cannot take over the guest of {module}: {detail}"
         fr "{member} ne peut pas reprendre la machine virtuelle de {module} : {detail:en}"
+    SystemDegraded "system_degraded" Warning, disproves Application:
+        each module, after 60 s, next "{command}    # on {member}"
+        en "the system of {module} does not run as it should: {detail}"
+        fr "le système de {module} ne fonctionne pas comme prévu : {detail:en}"
+    SystemUnbootable "system_unbootable" Warning, disproves Standby:
+        each server, after 60 s, next "{command}"
+        en "the standby could not boot the system of {module}: {detail}"
+        fr "le serveur de secours ne pourrait pas démarrer le système de {module} : {detail:en}"
     StandbyBlocked "standby_blocked" Warning, disproves Standby:
         each server, after 60 s, next "nft list ruleset    # on {member}; also compare the rules of both servers at your provider"
         en "clients may not reach {module} after a failover, because a firewall blocks {detail} only on {member}"
@@ -488,7 +496,13 @@ impl Kind {
 
     /// Whether [the previous release](crate::release::PREVIOUS) lacks it.
     pub fn is_new(self) -> bool {
-        matches!(self, Kind::SettingsHeld | Kind::WitnessTrusted)
+        matches!(
+            self,
+            Kind::SettingsHeld
+                | Kind::SystemDegraded
+                | Kind::SystemUnbootable
+                | Kind::WitnessTrusted
+        )
     }
 
     /// The id of the alert of this kind about `subject`.

@@ -61,6 +61,7 @@ impl v1::ProtectRequest {
                 .flat_map(move |it| [name, it])
         });
         let flags = [
+            self.whole_server.then_some("--whole-server"),
             self.farm.then_some("--farm"),
             self.no_data.then_some("--no-data"),
             self.replace_standby.then_some("--replace-standby"),

@@ -22,6 +22,7 @@ mod reading;
 mod rfs;
 mod routes;
 mod service;
+mod system;
 mod systemd;
 mod user;
 mod value;
@@ -44,6 +45,7 @@ pub(crate) use reading::is_macro_name;
 pub use rfs::{AckMode, DIRECTORIES_MAX, NotReplicated, Replication, ReplicationTuning, Schedule};
 pub use routes::Routes;
 pub use service::{Boot, Mode, Service};
+pub use system::System;
 pub use systemd::{Units, is_system_unit, unit_name, unit_stem};
 pub use user::User;
 pub use vhost::VirtualHost;
@@ -92,6 +94,9 @@ pub struct Configuration {
     /// `<compose>`: the containers that run on the primary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compose: Option<Compose>,
+    /// `<system>`: the whole server that runs on the primary.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub system: Option<System>,
     /// `<match>`: what must be the same on both servers.
     #[serde(skip_serializing_if = "Matching::is_empty")]
     pub matching: Matching,
@@ -187,7 +192,7 @@ impl Configuration {
         let (mode, service) = Service::read(element, reading)?;
         let known = [
             "heart", "farm", "vip", "rfs", "user", "vhost", "errd", "check", "failover", "systemd",
-            "match", "guest", "compose",
+            "match", "guest", "compose", "system",
         ];
         reading.children(element, &known, &[])?;
         farm::refuse_other_modes(element, mode)?;
@@ -246,7 +251,12 @@ impl Configuration {
             .optional(element, "compose")?
             .map(|it| Compose::read(it, &rfs, reading))
             .transpose()?;
+        let system = reading
+            .optional(element, "system")?
+            .map(|system| System::read(system, &rfs, &virtual_addresses, reading))
+            .transpose()?;
         Ok(Configuration {
+            system,
             compose,
             guest,
             mode,

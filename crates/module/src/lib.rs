@@ -39,7 +39,7 @@ pub use configuration::{
 };
 pub use configuration::{BuiltIn, Compose, Engine, MirrorFact, OwnFact};
 pub use configuration::{Guest, Matching, MoveMethod, Units, is_system_unit, unit_name, unit_stem};
-pub use configuration::{NameUse, Names, Parts, ProbeProtocol};
+pub use configuration::{NameUse, Names, Parts, ProbeProtocol, System};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};
 pub use duration::duration;

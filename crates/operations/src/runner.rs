@@ -5,6 +5,7 @@ use api::refusal::Refusal;
 use consensus::state::{ModuleName, Note};
 use node_core::cluster::operation::{Action, Failure, Operation};
 use protect::application::Application;
+use protect::system::plan::Exceptions;
 
 use crate::{Preparation, Site};
 
@@ -33,6 +34,8 @@ pub struct Memory<Settings> {
     pub cause: Option<Refusal>,
     /// The application as it ran before, for a comparison after its restart.
     pub(crate) application: Option<Application>,
+    /// Those of the preparation, for the adoption.
+    pub(crate) exceptions: Exceptions,
     /// Why the application does not start without Sidekick.
     pub(crate) start_failure: Option<String>,
 }
@@ -49,6 +52,7 @@ impl<S: Site> Runner<S> {
                 lines: Plan::default(),
                 cause: None,
                 application: None,
+                exceptions: Exceptions::default(),
                 start_failure: None,
             },
         }

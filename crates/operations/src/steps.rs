@@ -11,6 +11,7 @@ use protect::compose::Stack;
 use protect::compose::lifecycle::AdoptStack;
 use protect::discovery::AwaitStart;
 use protect::standby::{OwnData, Vacate};
+use protect::system::plan::Exceptions;
 
 use crate::{Call, Runner, Site, UNFINISHED, Workload};
 
@@ -27,6 +28,8 @@ pub struct Preparation<Settings> {
     pub stack: Option<Stack>,
     /// The accounts that get another number on the application's own server.
     pub renumber: Option<Renumber>,
+    /// What a whole server leaves with its host.
+    pub exceptions: Exceptions,
     /// The other servers.
     pub targets: Vec<Target<Settings>>,
 }
@@ -61,7 +64,8 @@ impl<S: Site> Runner<S> {
             (Step::Adopt, _) if view.has_run => Ok(()),
             (Step::Adopt, _) => {
                 let workload = self.workload().await?;
-                workload.adopt(site, server, is_resumed).await?;
+                let exceptions = self.memory.exceptions.clone();
+                workload.adopt(site, server, exceptions, is_resumed).await?;
                 call(server, Call::Promote).await
             }
             (Step::AwaitStart, _) => self.await_primary().await,
@@ -80,7 +84,9 @@ impl<S: Site> Runner<S> {
                     call(server, Call::RequireCopy).await?;
                 }
                 let workload = self.workload().await?;
-                self.memory.start_failure = workload.release(site, server, view.has_run).await?;
+                let release =
+                    workload.release(site, server, view.has_run, self.plan.undoes.is_some());
+                self.memory.start_failure = release.await?;
                 Ok(())
             }
             (Step::ReleaseFarm, _) => self.release_farm(view, is_resumed).await,
@@ -125,6 +131,7 @@ impl<S: Site> Runner<S> {
         site.call(server, Call::Install(wanted.installation))
             .await?;
         self.memory.application = Some(application);
+        self.memory.exceptions = wanted.exceptions;
         Ok(())
     }
 
@@ -154,6 +161,7 @@ impl<S: Site> Runner<S> {
         self.site
             .call(server, Call::AwaitPrimary { is_strict })
             .await?;
+        self.workload().await?.prove(&self.site, server).await?;
         if let Some(ports) = self.closed_ports(server).await? {
             let risk = format!("it has not opened these ports again yet: {ports}");
             self.memory.lines.push(Line::risk(risk));
@@ -250,7 +258,9 @@ impl<S: Site> Runner<S> {
                 continue;
             }
             let workload = self.workload().await?;
-            let failure = workload.release(&self.site, host.server, true).await?;
+            let failure = workload
+                .release(&self.site, host.server, true, false)
+                .await?;
             // An undo restores the source. The application may never have run on the other servers.
             let matters = self.plan.undoes.is_none() || host.server == self.plan.server;
             let Some(why) = failure.filter(|_| matters) else {

@@ -14,7 +14,13 @@ use protect::compose::Stack;
 use self::world::{Fake, Fault, Kind, World, id};
 use crate::{Preparation, Runner, Target, Workload};
 
-const KINDS: [Kind; 4] = [Kind::Units, Kind::Containers, Kind::Guest, Kind::Farm];
+const KINDS: [Kind; 5] = [
+    Kind::Units,
+    Kind::Containers,
+    Kind::Guest,
+    Kind::System,
+    Kind::Farm,
+];
 const FAULTS: [Fault; 6] = [
     Fault::Refused,
     Fault::Unreachable,
@@ -36,7 +42,8 @@ impl World {
             ..Application::default()
         };
         application.matching.has_logins = kind == Kind::Units;
-        let targets = (1..self.servers.len()).filter(|_| kind != Kind::Guest);
+        let targets =
+            (1..self.servers.len()).filter(|_| !matches!(kind, Kind::Guest | Kind::System));
         let target = |index| Target {
             server: id(index),
             data: Vec::new(),
@@ -47,6 +54,7 @@ impl World {
             application,
             stack: Stack::of("shop", configuration),
             renumber: (kind == Kind::Units).then(Default::default),
+            exceptions: Default::default(),
             targets: targets.map(target).collect(),
         }
     }
@@ -71,7 +79,7 @@ impl World {
     fn protect(&mut self) -> Report {
         let steps = match self.kind {
             Kind::Units | Kind::Containers => Step::PROTECT,
-            Kind::Guest => Step::PROTECT_GUEST,
+            Kind::Guest | Kind::System => Step::PROTECT_BY_ADOPTION,
             Kind::Farm => Step::PROTECT_FARM,
         };
         self.command("protect", steps)
@@ -339,6 +347,16 @@ fn a_closed_port_is_a_risk_in_a_mirror_and_undoes_a_farm() {
         assert_eq!(world.protect().unwrap().unwrap(), text);
         assert_eq!(world.is_protected(), kind != Kind::Farm);
     }
+}
+
+#[test]
+fn a_system_that_lacks_a_port_in_its_container_is_converted_back() {
+    let mut start = World::new(Kind::System);
+    start.servers[0].has_closed_port = true;
+    suffer(&start, World::protect, &SECOND, |world, _| {
+        world.runs_without_module() && !world.servers[0].has.contains("moved disks")
+    });
+    assert_eq!(start.protect().unwrap().unwrap(), "port 80 is closed");
 }
 
 #[test]

@@ -8,14 +8,18 @@ use protect::compose::lifecycle::ReleaseStack;
 use protect::guard::Release;
 use protect::guest::Guest;
 use protect::guest::adoption::{AdoptGuest, ReleaseGuest};
+use protect::system::System;
+use protect::system::conversion::{AdoptSystem, ProveSystem, ReleaseSystem};
+use protect::system::plan::Exceptions;
 
 use crate::Site;
 
-/// The units, containers and guest of a module.
+/// The units, containers, guest and system of a module.
 pub struct Workload {
     units: Release,
     stack: Option<Stack>,
     guest: Option<Guest>,
+    system: Option<System>,
 }
 
 impl Workload {
@@ -29,11 +33,18 @@ impl Workload {
             },
             stack: Stack::of(module, configuration),
             guest: Guest::of(module, configuration),
+            system: System::of(module, configuration),
         }
     }
 
     /// What is true after its release. `None` if only the module's scripts can run the application.
     pub fn when_released(&self) -> Option<String> {
+        if let Some(system) = &self.system {
+            return Some(format!(
+                "the system runs without Sidekick as {}, keeps its address, and starts at boot",
+                system.unit()
+            ));
+        }
         match (&self.guest, &self.stack, &self.units.start[..]) {
             (Some(guest), ..) => Some(format!(
                 "the guest {} runs without Sidekick, with its files where they are now",
@@ -58,6 +69,11 @@ impl Workload {
         }
     }
 
+    /// Whether it keeps its virtual IP after its release.
+    pub fn keeps_address(&self) -> bool {
+        self.system.is_some()
+    }
+
     /// What keeps it from starting on a server that has not released it, and a pronoun for that.
     pub fn guards(&self) -> (&'static str, &'static str) {
         match (&self.guest, &self.stack) {
@@ -72,7 +88,7 @@ impl Workload {
 
     /// What else `protect` has changed permanently on the other server.
     pub fn other_remains(&self) -> Option<&'static str> {
-        self.guest.is_none().then_some("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced")
+        (self.guest.is_none() && self.system.is_none()).then_some("remains: the accounts and configuration files that were matched, and what was saved as DIRECTORY.sidekick-saved-N or in /var/lib/sidekick/replaced")
     }
 
     /// For each kind: what an uninstallation leaves, and where `skcli unprotect --force` ends that.
@@ -85,6 +101,10 @@ impl Workload {
             (
                 self.stack.is_some(),
                 "its containers do not start at boot; to change that on the server with the newest data, run there",
+            ),
+            (
+                self.system.is_some(),
+                "its system stays blocked; to unblock its unit on the server with the newest data, run there",
             ),
             (
                 self.guest.is_some(),
@@ -101,10 +121,27 @@ impl Workload {
         self,
         site: &impl Site,
         server: ServerId,
+        exceptions: Exceptions,
         is_resumed: bool,
     ) -> Result<(), Refusal> {
-        match self.guest {
-            Some(guest) => site.run(server, AdoptGuest { guest, is_resumed }).await,
+        match (self.guest, self.system) {
+            (Some(guest), _) => site.run(server, AdoptGuest { guest, is_resumed }).await,
+            (_, Some(system)) => {
+                let adoption = AdoptSystem {
+                    system,
+                    exceptions,
+                    is_resumed,
+                };
+                site.run(server, adoption).await
+            }
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// After its first start as a module, fails unless it runs as it did before its adoption.
+    pub(crate) async fn prove(self, site: &impl Site, server: ServerId) -> Result<(), Refusal> {
+        match self.system {
+            Some(system) => site.run(server, ProveSystem(system)).await,
             None => Ok(()),
         }
     }
@@ -115,9 +152,10 @@ impl Workload {
         site: &impl Site,
         server: ServerId,
         has_run: bool,
+        is_undo: bool,
     ) -> Result<Option<String>, Refusal> {
-        // Only a guest is changed before its module has run.
-        if !has_run && self.guest.is_none() {
+        // Only what is adopted is changed before its module has run.
+        if !has_run && self.guest.is_none() && self.system.is_none() {
             return Ok(None);
         }
         let mut failure = site.run(server, self.units).await?;
@@ -126,6 +164,11 @@ impl Workload {
         }
         if let Some(guest) = self.guest {
             let release = ReleaseGuest { guest, has_run };
+            failure = site.run(server, release).await?.or(failure);
+        }
+        if let Some(system) = self.system {
+            let is_undo = is_undo || !has_run;
+            let release = ReleaseSystem { system, is_undo };
             failure = site.run(server, release).await?.or(failure);
         }
         Ok(failure)

@@ -74,11 +74,16 @@ impl Guard {
         }
     }
 
-    /// Keeps the units of an uninstalled module of this name blocked, under another name, because their data is stale.
-    pub(crate) fn retire_all_but(&self, units: &[String]) -> Result<()> {
+    /// A guard for units that the module has superseded. It never gets a permit.
+    pub(crate) fn former(&self) -> Guard {
         let mut name = format!("former-{}", self.module);
         name.truncate(MODULE_NAME_MAX);
-        let former = Guard::new(&self.root, &name);
+        Guard::new(&self.root, &name)
+    }
+
+    /// Keeps the units of an uninstalled module of this name blocked, under another name, because their data is stale.
+    pub(crate) fn retire_all_but(&self, units: &[String]) -> Result<()> {
+        let former = self.former();
         let before = blocked(&self.root).remove(&self.module).unwrap_or_default();
         for unit in before.iter().filter(|it| !units.contains(it)) {
             tree::replace(&drop_in(&self.root, unit), former.text(unit).as_bytes())?;
@@ -202,7 +207,11 @@ impl Guard {
 
     /// Whether the units may start.
     pub fn is_permitted(&self) -> bool {
-        self.file("primary").exists()
+        self.permit().exists()
+    }
+
+    pub(crate) fn permit(&self) -> PathBuf {
+        self.file("primary")
     }
 
     /// Grants or revokes the permit.

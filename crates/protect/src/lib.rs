@@ -30,6 +30,7 @@ pub mod profile;
 mod search;
 pub mod selinux;
 pub mod standby;
+pub mod system;
 mod systemd;
 pub mod task;
 pub mod timers;

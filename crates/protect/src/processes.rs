@@ -22,6 +22,15 @@ pub(crate) struct Process {
 }
 
 pub(crate) fn all() -> Vec<Process> {
+    below_group("")
+}
+
+/// The processes of the system container that `unit` runs. Each has the service that it belongs to there.
+pub(crate) fn within(unit: &str) -> Vec<Process> {
+    below_group(&format!("system.slice/{unit}/payload/"))
+}
+
+fn below_group(top: &str) -> Vec<Process> {
     let read = |directory: PathBuf| {
         let id = tree::name(&directory).parse().ok()?;
         let groups = fs::read_to_string(directory.join("cgroup")).ok()?;
@@ -30,6 +39,7 @@ pub(crate) fn all() -> Vec<Process> {
             .find_map(|it| it.strip_prefix("0::/"))
             .unwrap_or_default();
         let unit = group
+            .strip_prefix(top)?
             .split('/')
             .find(|it| !it.ends_with(".slice"))
             .filter(|it| it.ends_with(".service"));
@@ -116,6 +126,14 @@ impl Process {
 
     fn descriptors(&self) -> impl Iterator<Item = Descriptor> + use<> {
         open_files::descriptors(self.id).into_iter().flatten()
+    }
+
+    /// Its program, its working directory and the files that it has open.
+    pub(crate) fn used(&self) -> impl Iterator<Item = PathBuf> + use<> {
+        let open = self.descriptors().map(|descriptor| descriptor.target);
+        let links = ["exe", "cwd"].map(|name| self.link(name));
+        open.chain(links.into_iter().flatten())
+            .filter(|path| path.is_absolute())
     }
 
     /// The inodes of its sockets.

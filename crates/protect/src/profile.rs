@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::guard::Guard;
+use crate::processes::Process;
 use crate::systemd::is_among;
 use crate::{Result, databases, processes};
 
@@ -60,35 +61,9 @@ impl TakeProfile {
                     .collect(),
             )
         });
-        // Their checkers speak their protocols, and they count other connections as attacks.
-        let spared = processes::listeners(own.iter().filter(|it| databases::of(it).is_some()));
-        let mut listeners = Vec::from_iter(processes::listeners(&own));
-        listeners.sort_by_key(|it| (it.0.port(), !it.1));
-        listeners.dedup_by_key(|it| it.0.port());
-        let respond = |(bound, is_tcp): (SocketAddr, bool)| {
-            let ip = self
-                .address
-                .filter(|it| bound.ip().is_unspecified() && it.is_ipv4() == bound.is_ipv4())
-                .unwrap_or(bound.ip());
-            let bytes = (is_tcp && !spared.contains(&(bound, true)))
-                .then(|| response(SocketAddr::new(ip, bound.port()), "GET /").ok());
-            (bound.port(), describe(&bytes.flatten().unwrap_or_default()))
-        };
-        let ports = std::thread::scope(|scope| {
-            let threads = Vec::from_iter(
-                listeners
-                    .into_iter()
-                    .take(PORTS_MAX)
-                    .map(|it| scope.spawn(move || respond(it))),
-            );
-            threads
-                .into_iter()
-                .filter_map(|it| it.join().ok())
-                .collect()
-        });
         Ok(Profile {
-            ports,
             files: files.collect(),
+            ..Profile::of_ports(&own, self.address, PORTS_MAX)
         })
     }
 }
@@ -108,6 +83,16 @@ pub(crate) fn probe_protocol(address: SocketAddr) -> Option<&'static str> {
     } else {
         greets.then_some("generic")
     }
+}
+
+/// Whether a server neither responds at `address` nor closes the connection.
+pub(crate) fn is_silent(address: SocketAddr) -> bool {
+    response(address, "OPTIONS *").is_err_and(|error| {
+        matches!(
+            error.kind(),
+            io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock
+        )
+    })
 }
 
 fn response(address: SocketAddr, request: &str) -> io::Result<Vec<u8>> {
@@ -155,6 +140,39 @@ fn describe(response: &[u8]) -> String {
 }
 
 impl Profile {
+    /// How the first `ports_max` ports of the processes `own` respond, at `address` if they listen on all.
+    pub(crate) fn of_ports(own: &[Process], address: Option<IpAddr>, ports_max: usize) -> Profile {
+        // Their checkers speak their protocols, and they count other connections as attacks.
+        let spared = processes::listeners(own.iter().filter(|it| databases::of(it).is_some()));
+        let mut listeners = Vec::from_iter(processes::listeners(own));
+        listeners.sort_by_key(|it| (it.0.port(), !it.1));
+        listeners.dedup_by_key(|it| it.0.port());
+        let respond = |(bound, is_tcp): (SocketAddr, bool)| {
+            let ip = address
+                .filter(|it| bound.ip().is_unspecified() && it.is_ipv4() == bound.is_ipv4())
+                .unwrap_or(bound.ip());
+            let bytes = (is_tcp && !spared.contains(&(bound, true)))
+                .then(|| response(SocketAddr::new(ip, bound.port()), "GET /").ok());
+            (bound.port(), describe(&bytes.flatten().unwrap_or_default()))
+        };
+        let ports = std::thread::scope(|scope| {
+            let threads = Vec::from_iter(
+                listeners
+                    .into_iter()
+                    .take(ports_max)
+                    .map(|it| scope.spawn(move || respond(it))),
+            );
+            threads
+                .into_iter()
+                .filter_map(|it| it.join().ok())
+                .collect()
+        });
+        Profile {
+            ports,
+            files: BTreeMap::new(),
+        }
+    }
+
     /// The ports and files that two profiles of one server have in common. The rest changes with each start, or with the clients.
     #[must_use]
     pub fn common(mut self, other: &Profile) -> Profile {

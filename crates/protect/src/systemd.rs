@@ -31,7 +31,8 @@ impl Systemd {
             ]
             .concat()
             {
-                if !all.contains(&name) && !module::is_system_unit(&name) {
+                if !all.contains(&name) && (units.contains(&name) || !module::is_system_unit(&name))
+                {
                     all.push(name);
                 }
             }

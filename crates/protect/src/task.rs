@@ -41,6 +41,10 @@ use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::logins::{ChangeLogins, Logins, ReadLogins};
 use crate::profile::{Profile, TakeProfile};
 use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
+use crate::system::conversion::{AdoptSystem, ProveSystem, ReleaseSystem};
+use crate::system::observation::{ObserveSystem, Observed};
+use crate::system::plan::{self, PlanSystem};
+use crate::system::runtime::{AwaitBoot, CheckSystemHost, InstallSystem};
 use crate::{Error, Result};
 
 /// The largest request or response.
@@ -154,6 +158,14 @@ tasks! {
     AuditStack -> Option<Error>,
     FindNeeds -> Needs,
     ReleaseStack -> Option<String>,
+    PlanSystem -> plan::Layout,
+    CheckSystemHost -> (),
+    AdoptSystem -> (),
+    ProveSystem -> (),
+    ReleaseSystem -> Option<String>,
+    InstallSystem -> (),
+    AwaitBoot -> (),
+    ObserveSystem -> Observed,
 }
 
 /// Runs one request for the daemon whose root directory is `root`.

@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use protect::compose::guard::ContainerGuard;
 use protect::guard::Guard;
 use protect::guest::guard::GuestGuard;
+use protect::system::System;
 use tokio::time::timeout;
 
 use self::containers::Containers;
@@ -88,7 +89,9 @@ impl Workloads {
         module: &str,
         configuration: Option<&module::Configuration>,
     ) -> Workloads {
-        let units = configuration.map(|it| it.units.clone()).unwrap_or_default();
+        let mut units = configuration.map(|it| it.units.clone()).unwrap_or_default();
+        let system = configuration.and_then(|known| System::of(module, known));
+        units.names.extend(system.as_ref().map(System::unit));
         let options = Vec::from_iter(units.names.iter().flat_map(|it| ["-u", it.as_str()]));
         let log_command =
             (!options.is_empty()).then(|| format!("journalctl {}", module::shell_words(&options)));
@@ -96,6 +99,7 @@ impl Workloads {
         if !units.is_empty() || protect::guard::blocked(root).contains_key(module) {
             let mut units = Units::new(root, module, units.names);
             units.host_name = configuration.and_then(|it| it.host_name_of_units());
+            units.system = system;
             all.push(Arc::new(units));
         }
         let containers = Containers::new(root, module, configuration);

@@ -68,6 +68,8 @@ pub enum Image {
     Applications,
     /// Debian 13, with Docker and Podman in its repository
     Engines,
+    /// Debian 13, with what a whole server needs, Docker and some office applications in its repository
+    Whole,
     /// Debian 13, with libvirt and QEMU in its repository
     Vm,
     /// The same with Debian 12
@@ -83,6 +85,7 @@ impl Image {
             Image::Services => "container-services",
             Image::Applications => "container-applications",
             Image::Engines => "container-engines",
+            Image::Whole => "container-whole",
             Image::Vm => "container-vm",
             Image::Vm12 => "container-vm-12",
         }

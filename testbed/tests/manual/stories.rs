@@ -135,11 +135,17 @@ const FARM: &[Part] = &[
     Section("farms", "Protect an existing web server"),
     Section("farms", "Drain a server"),
 ];
+const SERVER: &[Part] = &[
+    Section("whole-server", "Keep the address"),
+    Section("whole-server", "Convert the server"),
+    Healthy,
+    Section("whole-server", "Work on it"),
+];
 const TEMPLATE: &[Part] = &[Section("applications", "Use a template"), Healthy];
 
 #[test]
 fn every_transcript_is_typed_by_a_test() {
-    let parts = [DATABASE, CONTAINERS, GUEST, FARM, TEMPLATE]
+    let parts = [DATABASE, CONTAINERS, GUEST, FARM, SERVER, TEMPLATE]
         .into_iter()
         .flatten();
     let typed = Vec::from_iter(parts.filter_map(|part| match part {
@@ -204,6 +210,16 @@ fn the_guide_to_farms_is_true_on_booted_systems() {
     let pair = Pair::with_packages(Image::Debian13, "nginx-light");
     pair.on_both(INSTALL);
     play(pair, FARM);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn the_guide_to_whole_servers_is_true_on_booted_systems() {
+    let install = "apt-get install --no-install-recommends systemd-container";
+    let source = format!("{install} rsync nginx-light openssh-server");
+    let pair = Pair::prepared(Image::Whole, [&source, install]);
+    pair.form_cluster();
+    play(pair, SERVER);
 }
 
 #[test]

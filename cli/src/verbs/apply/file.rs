@@ -325,7 +325,17 @@ impl Description {
         };
         let has_address =
             protect.address == "none" || protect.address.parse::<std::net::IpAddr>().is_ok();
-        let is_whole = if protect.vm.is_empty() {
+        let server = site::Protect {
+            whole_server: true,
+            address: protect.address.clone(),
+            without: protect.without.clone(),
+            local: protect.local.clone(),
+            targets: protect.targets.clone(),
+            ..site::Protect::default()
+        };
+        let is_whole = if protect.whole_server {
+            *protect == server && protect.address.parse::<std::net::Ipv4Addr>().is_ok()
+        } else if protect.vm.is_empty() {
             !(protect.units.is_empty() && protect.compose.is_empty()) && has_address
         } else {
             *protect == guest
@@ -333,7 +343,7 @@ impl Description {
         require(
             is_whole,
             name,
-            "needs units or compose with an IP address or none, or else only vm",
+            "needs units or compose with an IP address or none, whole_server with an IPv4 address, or else only vm",
         )?;
         let count = self.servers_of(&module.servers).len();
         require(

@@ -23,6 +23,7 @@ impl Protect {
             units: all.units,
             compose: all.compose,
             vm: all.vm,
+            whole_server: all.whole_server,
             address: all.address,
             farm: all.farm,
             directories: all.directories,
@@ -78,6 +79,13 @@ impl Protect {
                 ..Protect::default()
             });
         }
+        if let Some(system) = &known.system {
+            return Some(Protect {
+                whole_server: true,
+                address: system.address.to_string(),
+                ..Protect::default()
+            });
+        }
         let address = match known.addresses()[..] {
             _ if known.units.is_empty() && known.compose.is_none()
                 || !known.matching.follows
@@ -126,11 +134,16 @@ impl Protect {
     fn is_application_of(&self, known: &Configuration) -> bool {
         let address = Vec::from_iter(self.address.parse::<std::net::IpAddr>().ok());
         known.runs(&self.units, &self.compose, &self.vm, self.farm)
+            && known.is_whole_server() == self.whole_server
             && (known.has_own_address() || known.addresses() == address)
     }
 
     /// The paths that `known` lacks.
     pub(super) fn additions(&self, known: &Configuration) -> AddPathsRequest {
+        // What a whole server has left with its host matters only during its conversion.
+        if self.whole_server {
+            return AddPathsRequest::default();
+        }
         let matching = &known.matching;
         let directories = Vec::from_iter(known.rfs.directories.iter().chain(&matching.content));
         let copied = Vec::from_iter(directories.iter().copied().chain(&matching.files));

@@ -24,6 +24,7 @@ export function Connect({ module }) {
     [module.package_hash, mayRead, isLive.value],
   );
   const { addresses = module.addresses, port, user, password_file: file, units = [], projects = [] } = told.value ?? {};
+  const isProtected = units.length + projects.length > 0 || told.value?.is_whole_server;
   return html`
     <section class="card stack" aria-label=${own("connect")}>
       <h2>${own("connect")}</h2>
@@ -35,6 +36,6 @@ export function Connect({ module }) {
         ${units.length > 0 && html`<dt>${own("units")}</dt><dd><code>${units.join(", ")}</code></dd>`}
         ${projects.length > 0 && html`<dt>${own("projects")}</dt><dd><code>${projects.join(", ")}</code></dd>`}
       </dl>
-      ${units.length + projects.length > 0 && may("Protection/Unprotect") && html`<div class="buttons"><${Action} run=${() => unprotect(module)}>${own("unprotect")}…<//></div>`}
+      ${isProtected && may("Protection/Unprotect") && html`<div class="buttons"><${Action} run=${() => unprotect(module)}>${own("unprotect")}…<//></div>`}
     </section>`;
 }

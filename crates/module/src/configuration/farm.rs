@@ -78,7 +78,8 @@ fn alternative(element: &str, mode: Mode) -> Option<&'static str> {
         ("virtual_interface", Mode::Mirror) => "write <real_interface>",
         ("real_interface", Mode::Farm) => "write <virtual_interface type=\"vmac_directed\">",
         ("heart", Mode::Farm) => "write <farm> with a <lan> for each network",
-        ("systemd" | "match", Mode::Light) | ("guest" | "compose", Mode::Farm | Mode::Light) => {
+        ("systemd" | "match", Mode::Light)
+        | ("guest" | "compose" | "system", Mode::Farm | Mode::Light) => {
             "remove it, or write mode=\"mirror\""
         }
         ("heart", Mode::Light) => "remove it",

@@ -1,9 +1,9 @@
-//! What follows from the kinds of workload that a module has: units, Compose projects and a guest. Code that serves every kind asks
-//! these questions, and never which kind it is.
+//! What follows from the kinds of workload that a module has: units, Compose projects, a guest and a whole server. Code that serves
+//! every kind asks these questions, and never which kind it is.
 
 use std::collections::BTreeSet;
 
-use super::{Configuration, Mode, MoveMethod, Probe, When, unit_name};
+use super::{Configuration, Mode, MoveMethod, Probe, System, When, unit_name};
 
 /// The names of what other managers run for a module.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -11,6 +11,7 @@ pub struct Parts {
     units: Vec<String>,
     projects: BTreeSet<String>,
     guest: Option<String>,
+    system: Option<System>,
 }
 
 impl Parts {
@@ -31,6 +32,8 @@ impl Parts {
     pub fn lacks(&self, next: &Parts) -> Option<&'static str> {
         if self.guest != next.guest {
             Some("another guest")
+        } else if self.system != next.system {
+            Some("another system")
         } else if self.projects.is_empty() && !next.projects.is_empty() {
             Some("no containers")
         } else {
@@ -71,6 +74,7 @@ impl Configuration {
                 .flat_map(|compose| compose.projects.clone())
                 .collect(),
             guest: self.guest.as_ref().map(|guest| guest.name.clone()),
+            system: self.system.clone(),
         }
     }
 
@@ -84,10 +88,22 @@ impl Configuration {
             && projects.iter().all(|name| parts.projects.contains(name))
     }
 
+    /// Whether it runs a whole server. That sees none of its host's files, settings and ports.
+    #[must_use]
+    pub fn is_whole_server(&self) -> bool {
+        self.system.is_some()
+    }
+
+    /// Whether a container engine may keep its overlays in the replicated directories.
+    #[must_use]
+    pub fn has_overlays(&self) -> bool {
+        self.system.is_some()
+    }
+
     /// Whether the application has accounts of its own, so that the owners of its files mean nothing on the servers.
     #[must_use]
     pub fn has_own_accounts(&self) -> bool {
-        self.guest.is_some() || self.compose.is_some()
+        self.guest.is_some() || self.compose.is_some() || self.system.is_some()
     }
 
     /// Whether the application configures its address itself, so that `protect` gives it no virtual IP.
@@ -99,24 +115,29 @@ impl Configuration {
     /// Whether some of its processes see other paths than the server does.
     #[must_use]
     pub fn has_own_mounts(&self) -> bool {
-        self.compose.is_some()
+        self.compose.is_some() || self.system.is_some()
     }
 
     /// Whether a manager opens its ports, also in the firewall, for as long as each part runs.
     #[must_use]
     pub fn has_managed_ports(&self) -> bool {
-        self.compose.is_some()
+        self.compose.is_some() || self.system.is_some()
     }
 
-    /// Whether a manager reports the health of the whole application, so that it needs no checker.
+    /// What a manager confirms, if it reports the health of the whole application. That then needs no checker.
     #[must_use]
-    pub fn has_managed_health(&self) -> bool {
-        self.compose.is_some() && self.units.is_empty()
+    pub fn managed_health(&self) -> Option<&'static str> {
+        match (&self.system, &self.compose) {
+            _ if !self.units.is_empty() => None,
+            (Some(_), _) => Some("the services of the system run, and have their ports open"),
+            (_, Some(_)) => Some("the containers run, and pass the health checks that they have"),
+            (None, None) => None,
+        }
     }
 
     /// Whether `<user>` needs scripts that start and stop the application.
     pub(crate) fn needs_start_script(&self) -> bool {
-        self.guest.is_none() && self.compose.is_none()
+        self.guest.is_none() && self.compose.is_none() && self.system.is_none()
     }
 
     /// Whether the memory of the application can be saved and restored. A start that restores it must not be killed.

@@ -23,7 +23,7 @@ pub enum Step {
     StartSource,
     /// Makes the server primary, whose agent then restarts the application.
     Promote,
-    /// Suspends a guest, moves its disks into the mirror, and promotes.
+    /// Suspends a guest or stops the services of a whole server, moves their files into the mirror, and promotes.
     Adopt,
     AwaitStart,
     StartPeer,
@@ -149,7 +149,7 @@ impl Step {
         Step::AwaitStart,
         Step::StartPeer,
     ];
-    pub const PROTECT_GUEST: &[Step] = &[
+    pub const PROTECT_BY_ADOPTION: &[Step] = &[
         Step::Prepare,
         Step::Adopt,
         Step::AwaitStart,

@@ -19,6 +19,7 @@ pub(super) enum Kind {
     Units,
     Containers,
     Guest,
+    System,
     Farm,
 }
 
@@ -36,6 +37,13 @@ impl Kind {
                 ],
             ),
             Kind::Guest => ("mirror", [RFS, r#"<guest name="shop"/>"#]),
+            Kind::System => (
+                "mirror",
+                [
+                    r#"<vip><interface_list><interface><real_interface><virtual_addr addr="10.0.0.9"/></real_interface></interface></interface_list></vip>"#,
+                    r#"<rfs><replicated dir="/sidekick-systems/shop"/></rfs><system interface="eth0"/>"#,
+                ],
+            ),
             Kind::Farm => ("farm", ["", UNITS]),
         };
         let body = body.concat();
@@ -172,7 +180,7 @@ impl World {
                     match kind {
                         Kind::Units => &["numbers"],
                         Kind::Containers => &["record"],
-                        Kind::Guest | Kind::Farm => &["moved disks"],
+                        Kind::Guest | Kind::System | Kind::Farm => &["moved disks"],
                     },
                 );
             }
@@ -225,7 +233,7 @@ impl World {
         Ok(())
     }
 
-    fn run(&mut self, index: usize, task: &str) -> Value {
+    fn run(&mut self, index: usize, task: &str, fields: &Value) -> Result<Value, Refusal> {
         let (kind, is_any_started) = (self.kind, self.servers.iter().any(|all| all.is_started));
         let server = &mut self.servers[index];
         assert!(!server.is_down, "{task} waits for a server that is down");
@@ -237,29 +245,37 @@ impl World {
             }
             "Renumber" => _ = server.has.insert("numbers"),
             "AdoptStack" => _ = server.has.insert("record"),
-            "AdoptGuest" => {
+            "AdoptGuest" | "AdoptSystem" => {
                 assert!(!server.is_started);
                 (server.is_guarded, server.runs_without_module) = (true, false);
                 server.has.insert("moved disks");
             }
-            "AwaitStart" => return json!(Vec::from_iter(server.has_closed_port.then_some(80))),
-            "Release" | "ReleaseStack" | "ReleaseGuest" => {
+            "AwaitStart" => return Ok(json!(Vec::from_iter(server.has_closed_port.then_some(80)))),
+            "ProveSystem" if server.has_closed_port => {
+                return Err(Refusal::not_now("", "port 80 is closed"));
+            }
+            "ProveSystem" => {}
+            "Release" | "ReleaseStack" | "ReleaseGuest" | "ReleaseSystem" => {
                 assert!(!server.is_started && (kind == Kind::Farm || !is_any_started));
                 assert!(!server.lacks_copy, "it starts on an empty directory");
                 let starting_task = match kind {
                     Kind::Units | Kind::Farm => "Release",
                     Kind::Containers => "ReleaseStack",
                     Kind::Guest => "ReleaseGuest",
+                    Kind::System => "ReleaseSystem",
                 };
+                if fields["is_undo"] == true {
+                    server.has.remove("moved disks");
+                }
                 if task == starting_task {
                     server.is_guarded = false;
                     server.runs_without_module = !server.fails_without_module;
-                    return json!(server.fails_without_module.then_some("it exits"));
+                    return Ok(json!(server.fails_without_module.then_some("it exits")));
                 }
             }
             _ => panic!("{task} is unexpected"),
         }
-        Value::Null
+        Ok(Value::Null)
     }
 }
 
@@ -353,8 +369,8 @@ impl Site for Fake<'_> {
 
     async fn run<T: Task>(&self, server: ServerId, task: T) -> Result<T::Output, Refusal> {
         let request: Value = serde_json::from_slice(&task.encode().unwrap()).unwrap();
-        let name = request.as_object().unwrap().keys().next().unwrap();
-        let output = self.attempt(true, |world| Ok(world.run(index(server), name)));
+        let (name, fields) = request.as_object().unwrap().iter().next().unwrap();
+        let output = self.attempt(true, |world| world.run(index(server), name, fields));
         Ok(serde_json::from_value(output.await?).unwrap())
     }
 

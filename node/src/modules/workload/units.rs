@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use protect::guard::Guard;
 use protect::host_name::SetHostName;
+use protect::system::System;
+use protect::system::runtime::{AwaitBoot, InstallSystem, disconnection};
 use systemd::{Systemd, Unit, stop_order};
 
 use super::{Fence, Guarding, Workload};
 use crate::core::app::intervention::UnitState;
 use crate::shell::blocking::blocking;
 use crate::shell::cgroup::{Cgroup, CgroupError};
+use crate::shell::task;
 
 #[derive(Clone)]
 pub(crate) struct Units {
@@ -19,6 +22,8 @@ pub(crate) struct Units {
     root: PathBuf,
     module: String,
     pub(super) host_name: Option<String>,
+    /// The system container that one of them runs.
+    pub(super) system: Option<System>,
     /// In start order.
     names: Vec<String>,
 }
@@ -31,6 +36,7 @@ impl Units {
             root: root.to_owned(),
             module: module.to_owned(),
             host_name: None,
+            system: None,
             names,
         }
     }
@@ -109,6 +115,9 @@ impl Workload for Units {
     }
 
     async fn start(&self) -> Result<Vec<String>, String> {
+        if let Some(system) = &self.system {
+            task::run_attached(&self.root, InstallSystem(system.clone())).await?;
+        }
         self.start_each().await?;
         if !self.names.is_empty()
             && let Err(why) = self.guard.hold().await
@@ -117,6 +126,9 @@ impl Workload for Units {
                 %why,
                 "a shutdown will stop the units before the switchover starts"
             );
+        }
+        if let Some(system) = &self.system {
+            task::run_attached(&self.root, AwaitBoot(system.clone())).await?;
         }
         Ok(Vec::new())
     }
@@ -135,6 +147,10 @@ impl Workload for Units {
     async fn reset(&self) {
         let mut units = self.guard.units();
         if !units.is_empty() {
+            // A kill also ends the stop command of a system, which removes its network.
+            if let Some(program) = disconnection(&self.module) {
+                let _ = program.output().await;
+            }
             units.push(self.guard.hold_unit());
             let _ = self.systemd.stop(&units).await;
             let _ = self.systemd.control(&["reset-failed"], &units).await;

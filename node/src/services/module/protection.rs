@@ -8,12 +8,9 @@ pub(in crate::services) mod containers;
 mod copying;
 mod coverage;
 mod farm_matching;
-mod farms;
 pub(in crate::services) mod following;
-mod guests;
 pub(in crate::services) mod logins;
 mod matching;
-mod mirrors;
 mod proposal;
 mod protecting;
 pub(in crate::services) mod replacement;
@@ -34,6 +31,7 @@ use api::v1::{
 use protect::discovery::ListServices;
 use tonic::{Request, Response, Status};
 
+use self::proposal::{farms, guests, mirrors, systems};
 use crate::daemon::Daemon;
 use crate::services::rpc::lookup::require_member;
 use crate::services::rpc::refusal::Refusal;

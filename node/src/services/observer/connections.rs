@@ -13,6 +13,7 @@ use bytes::Bytes;
 use consensus::state::{ClusterState, ServerId};
 use fs_mirror::tick::until_tick;
 use host_net::SocketTable;
+use protect::system::runtime;
 use tokio::time::{sleep, timeout};
 
 use super::dial;
@@ -115,9 +116,18 @@ fn list(
             });
         }
     };
-    let own = SocketTable::scan(SocketTable::ESTABLISHED, |it| add(it.local, it.remote));
-    let forwarded = host_net::scan_forwarded(add);
-    (lists, own.and(forwarded))
+    let mut scan = || {
+        let own = SocketTable::scan(SocketTable::ESTABLISHED, |it| add(it.local, it.remote));
+        own.and(host_net::scan_forwarded(&mut add))
+    };
+    let listed = scan();
+    for module in runtime::connected_modules() {
+        // The thread ends, because it cannot leave that network again. The system may have stopped meanwhile.
+        std::thread::scope(|scope| {
+            drop(scope.spawn(|| runtime::join_network(&module).map(|()| scan())))
+        });
+    }
+    (lists, listed)
 }
 
 /// False if it should be repeated.

@@ -16,6 +16,7 @@ mod primary;
 pub(in crate::services) mod records;
 mod served;
 pub(super) mod standby;
+mod system;
 mod triggers;
 
 use std::collections::BTreeMap;
@@ -106,6 +107,7 @@ pub(super) async fn keep_probed(daemon: Arc<Daemon>) {
                 running.spawn(primary::keep_probed(subject.clone()));
                 running.spawn(guest::keep_observed(subject.clone()));
                 running.spawn(containers::keep_observed(subject.clone()));
+                running.spawn(system::keep_observed(subject.clone()));
                 running.spawn(drill::keep_scheduled(subject.clone()));
                 running.spawn(records::keep_recorded(subject));
                 running
@@ -239,10 +241,8 @@ fn application_result(report: &Report) -> Option<ProbeResult> {
     let resources = report.resources.as_ref()?;
     let result =
         resources.inspect(|all| application::evaluate(configuration, &report.checkers, all));
-    Some(match result.outcome() {
-        NotChecked if configuration.has_managed_health() => {
-            Confirmed.with("the containers run, and pass the health checks that they have")
-        }
+    Some(match (result.outcome(), configuration.managed_health()) {
+        (NotChecked, Some(detail)) => Confirmed.with(detail),
         _ => result,
     })
 }

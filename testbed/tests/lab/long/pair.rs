@@ -1,5 +1,6 @@
 //! The fixture of all tests on booted systems.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use testbed::guest::{self, Fault, Guest, Guests, Image};
@@ -11,6 +12,11 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
 const REST_MAX: Duration = Duration::from_secs(3);
 /// As if Sidekick and another package had been installed first.
 const FURTHER_ACCOUNTS: &str = "useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin sidekick-console; adduser --system --group other";
+/// A container cannot create a block device, so the host mounts one in the namespace `$1`, at `$2`.
+const MOUNT_DISK: &str = r#"image=$(mktemp); truncate -s 400M $image; mkfs.ext4 -q -m 0 $image
+device=$(losetup --find --show $image); rm $image; trap 'losetup -d $device' EXIT
+process=$(find /proc/[0-9]*/ns/mnt -lname "*${1//[^0-9]}*" -print -quit 2>/dev/null | cut -d/ -f3)
+nsenter -t $process -m -p sh -ec "mknod $device b $(stat -c '%Hr %Lr' $device); mount $device $2""#;
 pub(crate) const FORM_CLUSTER: &str = "cat >/root/cluster.yaml <<END
 cluster: shop
 servers: [{name: s1, address: 10.77.1.1}, {name: s2, address: 10.77.1.2}]
@@ -154,6 +160,15 @@ impl Pair {
             finished.stdout,
             finished.stderr
         );
+    }
+
+    /// Mounts an empty disk of 400 MiB, which lasts until the server reboots.
+    pub(crate) fn mount_disk(&self, server: &str, point: &str) {
+        let namespace = self.run(server, "readlink /proc/1/ns/mnt");
+        let mounted = Command::new("bash")
+            .args(["-ec", MOUNT_DISK, "-", &namespace, point])
+            .status();
+        assert!(mounted.unwrap().success());
     }
 
     pub(crate) fn cut(&self, server: &str) {

@@ -14,6 +14,8 @@ pub(crate) struct Protect {
     pub(crate) compose: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) vm: String,
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) whole_server: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) address: String,
     #[serde(skip_serializing_if = "Not::not")]

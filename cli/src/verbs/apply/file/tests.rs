@@ -87,7 +87,7 @@ fn the_schema_has_the_keys_of_the_reader() {
         "tiebreaker": {"store": "s", "endpoint": "e", "region": "r", "secret_file": "f", "switch": "a",
             "options": {"s1": "f"}, "router": "r", "accept_split_brain": true},
         "modules": [{"name": "m", "template": "t", "set": {"A": 1, "B": "b"}, "package": "p", "servers": ["s1"], "start": false, "drill": "d",
-            "protect": {"units": ["u"], "vm": "v", "compose": ["c"], "address": "a", "farm": true, "directories": ["d"], "files": ["f"], "local": ["l"], "without": ["w"],
+            "protect": {"units": ["u"], "vm": "v", "whole_server": true, "compose": ["c"], "address": "a", "farm": true, "directories": ["d"], "files": ["f"], "local": ["l"], "without": ["w"],
                 "no_data": true, "logins": true, "host_name": false},
             "backup": {"schedule": "s", "command": ["c"], "timeout_s": 1, "pause_replication": true}}],
         "users": [{"name": "u", "role": "r", "modules": ["m"], "password_file": "p"}],

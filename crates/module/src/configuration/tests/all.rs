@@ -35,7 +35,7 @@ fn every_mistake_is_reported_in_the_order_of_the_file() {
         r#"line 6, column 15: addr="d?" of <virtual_addr>: expected an IPv4 or IPv6 address, or a host name"#,
         r#"line 7, column 31: unknown attribute "chek" of <virtual_addr>; allowed: addr, where, check, connections, netmask; did you mean "check"?"#,
         r#"line 9, column 7: polltimer="often" of <errd>: expected a duration, a number with unit d, h, m, s, ms or us (without: s)"#,
-        r#"line 10, column 1: unknown element <banana> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose"#,
+        r#"line 10, column 1: unknown element <banana> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose, system"#,
         r#"line 11, column 6: async="sync" of <rfs>; allowed: none, second, semisync"#,
         r#"line 11, column 19: unexpected text "text" within <rfs>"#,
         r#"line 11, column 64: unknown attribute "pth" of <notreplicated>; allowed: path, regexpath; did you mean "path"?"#,

@@ -208,11 +208,11 @@ fn unknown_words_are_named_with_the_nearest() {
         ),
         (
             service("<hearth/>"),
-            "line 2, column 1: unknown element <hearth> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose; did you mean \"heart\"?",
+            "line 2, column 1: unknown element <hearth> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose, system; did you mean \"heart\"?",
         ),
         (
             service("<Banana/>"),
-            "line 2, column 1: unknown element <Banana> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose",
+            "line 2, column 1: unknown element <Banana> within <service>; allowed: heart, farm, vip, rfs, user, vhost, errd, check, failover, systemd, match, guest, compose, system",
         ),
         (
             service("<heart><heartbeat nam=\"a\"/></heart>"),

@@ -297,6 +297,7 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
             ("dir", "/srv/other", Works),
         ],
     ),
+    ("service/system", Works, &[("interface", "ens3", Works)]),
     ("service/match", Works, &[("follow", "on", Works)]),
     ("service/match/logins", Works, &[]),
     (

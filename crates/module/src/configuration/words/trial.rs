@@ -12,11 +12,12 @@ const BASE: &str = r#"<safe>
 <service mode="mirror">
   <heart><heartbeat name="lan"/></heart>
   <vip><interface_list><interface arpreroute="on"><real_interface><virtual_addr addr="10.0.0.9"/></real_interface></interface></interface_list></vip>
-  <rfs><replicated dir="/srv/a"><notreplicated regexpath="tmp"/><tocheck path="b"/></replicated><replicated dir="/srv/record"/><replicated dir="/srv/other"/><flow name="lan"/></rfs>
+  <rfs><replicated dir="/srv/a"><notreplicated regexpath="tmp"/><tocheck path="b"/></replicated><replicated dir="/srv/record"/><replicated dir="/srv/other"/><replicated dir="/sidekick-systems/a"/><flow name="lan"/></rfs>
   <user><var name="A" value="%A%"/></user>
   <systemd><unit name="u"/></systemd>
   <guest name="g"/>
   <compose engine="docker" projects="p" dir="/srv/record"/>
+  <system interface="eth0"/>
     <match><file path="/a"/><ignore path="/a/b"/><require path="/c"/><account name="a"/><package name="a"/><logins/></match>
     <vhost><virtualhostname name="a"/></vhost>
   <errd><proc name="a" class="prim"/></errd>

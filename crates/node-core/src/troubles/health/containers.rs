@@ -1,4 +1,4 @@
-//! The evidence about the containers of a module.
+//! The evidence about the containers of a module, or about its system container.
 
 use api::alerts::Kind;
 use api::peer::v1::{ContainerProbes, ProbeOutcome};
@@ -16,13 +16,17 @@ impl Assessment<'_> {
         let standby = mirror
             .peer_of(primary)
             .filter(|it| mirror.in_sync.contains(it));
+        let (failed, unfit) = match probes.is_system {
+            true => (Kind::SystemDegraded, Kind::SystemUnbootable),
+            false => (Kind::ContainerFailed, Kind::EngineUnfit),
+        };
         let of_primary = [
-            (Kind::ContainerFailed, primary, &probes.running),
+            (failed, primary, &probes.running),
             (Kind::ContainerUnprotected, primary, &probes.storage),
         ];
         for (kind, server, found) in of_primary
             .into_iter()
-            .chain(standby.map(|it| (Kind::EngineUnfit, it, &probes.standby)))
+            .chain(standby.map(|it| (unfit, it, &probes.standby)))
         {
             let found = found.clone().unwrap_or_default();
             match found.result {

@@ -36,6 +36,7 @@ impl MirrorTuning {
                 (false, true) => CacheMode::WriteBehind,
                 (false, false) => CacheMode::WriteThrough,
             },
+            allows_whiteouts: configuration.has_overlays(),
             syncs_on_receipt: configuration.rfs.ack == AckMode::Semisync,
             workers: asked.threads.unwrap_or(default.workers),
             acknowledge_max: asked.lock_timeout.unwrap_or(default.acknowledge_max),

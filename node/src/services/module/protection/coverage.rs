@@ -100,5 +100,6 @@ pub(super) fn plan_lines(compared: Result<Vec<FileGroupView>, Refusal>) -> Vec<L
         ));
     }
     lines.extend((!names.is_empty()).then(|| format!("not protected: {}", joined(names))));
+    lines.extend((!groups.is_empty()).then(|| "if you cannot tell what it needs, protect everything: skcli protect --whole-server --address IP".to_owned()));
     lines.into_iter().map(Line::info).collect()
 }

@@ -1,6 +1,11 @@
 //! What each kind of workload proposes to `skcli protect`, and the parts that kinds share. Everything that can be refused is refused while
 //! the proposal is made, before the first change.
 
+pub(super) mod farms;
+pub(super) mod guests;
+pub(super) mod mirrors;
+pub(super) mod systems;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -9,7 +14,7 @@ use std::sync::Arc;
 use api::plan::{Line, Plan};
 use api::v1::{InstallRequest, ProtectRequest};
 use consensus::state::{MemberKind, ServerId};
-use module::Package;
+use module::{Configuration, Package};
 use operations::Preparation;
 use protect::application::{Application, Reach};
 use protect::discovery::{Discover, ListUnits};
@@ -284,10 +289,13 @@ pub(super) fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Re
 }
 
 /// An installation only warns of an address that is in use.
-pub(super) async fn require_free(member: &Arc<Member>, package: &Package) -> Result<(), Refusal> {
-    let mut needs = preflight::request_of(package.configuration());
+pub(super) async fn require_free(
+    member: &Arc<Member>,
+    configuration: &Configuration,
+) -> Result<(), Refusal> {
+    let mut needs = preflight::request_of(configuration);
     needs.directories.clear();
-    for address in package.configuration().addresses() {
+    for address in configuration.addresses() {
         if host_net::own_addresses()
             .unwrap_or_default()
             .contains(&address)

@@ -15,7 +15,7 @@ use operations::Runner;
 
 use super::proposal::{Proposal, Report, WHAT};
 use super::site::Cluster;
-use super::{farms, guests, mirrors, unprotecting};
+use super::{farms, guests, mirrors, systems, unprotecting};
 use crate::core::cluster::farm_source::FarmSource;
 use crate::core::cluster::maintenance::{JsonDocument as _, Maintenance};
 use crate::core::cluster::operation::{Step, View};
@@ -42,6 +42,9 @@ pub(super) async fn protect(
     let service = request.compose.first().or(request.units.first());
     let Some(first) = guest
         .clone()
+        .or(request
+            .whole_server
+            .then(|| format!("{}-system", member.name())))
         .or(service.map(|name| module::unit_stem(name).to_owned()))
     else {
         return Err(Refusal::invalid(WHAT, "no unit is named").next("skcli protect"));
@@ -146,6 +149,7 @@ impl Order {
 
     async fn propose(&self) -> Result<Proposal, Refusal> {
         match &self.request {
+            request if request.whole_server => Box::pin(systems::propose(self)).await,
             request if !request.vm.is_empty() => Box::pin(guests::propose(self)).await,
             request if request.farm => Box::pin(farms::propose(self)).await,
             _ => Box::pin(mirrors::propose(self)).await,
@@ -166,7 +170,8 @@ impl Order {
     /// A module that has never run is replaced, so only its workload must be the same.
     fn require_same(&self, known: &Configuration, has_run: bool) -> Result<(), Refusal> {
         let (request, module) = (&self.request, &self.cluster.module);
-        let has_workload = known.runs(&request.units, &request.compose, &request.vm, request.farm);
+        let has_workload = known.runs(&request.units, &request.compose, &request.vm, request.farm)
+            && known.is_whole_server() == request.whole_server;
         let directories =
             Vec::from_iter(known.rfs.directories.iter().chain(&known.matching.content));
         let files = Vec::from_iter(&known.matching.files);

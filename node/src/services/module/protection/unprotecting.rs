@@ -125,7 +125,8 @@ async fn of_mirror(
     let mut remainder = Vec::from_iter(backup::risk_of_removal(state, record));
     if let Some(keeper) = keeper {
         copy_check::require(&cluster.daemon, &cluster.member, record, keeper, WHAT).await?;
-        remainder.extend(risk_of_addresses(&record.addresses, &state.name_of(keeper)));
+        let risk = risk_of_addresses(&record.addresses, &state.name_of(keeper));
+        remainder.extend(risk.filter(|_| !workload.keeps_address()));
     }
     for server in record.hosts().filter(|host| Some(*host) != keeper) {
         let (name, (guards, them)) = (state.name_of(server), workload.guards());

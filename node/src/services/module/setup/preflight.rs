@@ -68,6 +68,8 @@ pub(crate) fn request_of(configuration: &Configuration) -> CheckModuleRequest {
         addresses: configuration
             .virtual_addresses
             .iter()
+            // A server has the address of its system until its conversion, which checks it.
+            .filter(|_| !configuration.is_whole_server())
             .map(|each| CheckedAddress {
                 ip: each.addr.to_string(),
                 interface: each.interface.clone().unwrap_or_default(),

@@ -9,11 +9,11 @@ use std::time::Duration;
 use protect::compose::Stack;
 use protect::compose::guard::{ContainerGuard, Flag};
 use protect::compose::lifecycle::StopStack;
-use protect::compose::observation::ObserveStack;
+use protect::compose::observation::{ObserveStack, StackState};
 use protect::compose::verdict::Verdict;
 use tokio::time::{Instant, timeout};
 
-pub(super) use self::evidence::ContainerCheck;
+pub(super) use self::evidence::{ContainerCheck, EVERYTHING_REPLICATED};
 use super::Subject;
 use crate::modules::probe_table::StackEntry;
 use crate::shell::blocking::blocking;
@@ -46,10 +46,14 @@ pub(super) async fn keep_observed(mut subject: Subject) {
             .as_ref()
             .and_then(|it| Stack::of(module.as_str(), it))
         else {
+            let is_system = report
+                .configuration
+                .as_ref()
+                .is_some_and(|known| known.is_whole_server());
             member
                 .probes
                 .stacks
-                .send_if_modified(|all| all.remove(&module).is_some());
+                .send_if_modified(|all| !is_system && all.remove(&module).is_some());
             report = subject.next_report().await;
             continue;
         };
@@ -82,8 +86,18 @@ pub(super) async fn keep_observed(mut subject: Subject) {
 
 /// Returns the pause before the next observation.
 async fn observe(subject: &Subject, stack: Stack, started_unix_ms: u64, round: u64) -> Duration {
+    let found = task::run_attached(subject.member.paths.root(), ObserveStack(stack)).await;
+    publish(subject, found, started_unix_ms, round)
+}
+
+/// Stores an observation for the probes and the agent. Returns the pause before the next one.
+pub(super) fn publish(
+    subject: &Subject,
+    found: Result<StackState, String>,
+    started_unix_ms: u64,
+    round: u64,
+) -> Duration {
     let (member, module) = (&subject.member, &subject.module);
-    let found = task::run_attached(member.paths.root(), ObserveStack(stack)).await;
     let (at, before) = (
         Instant::now(),
         member.probes.stack(module, Some(started_unix_ms)),

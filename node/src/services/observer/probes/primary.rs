@@ -14,7 +14,7 @@ use module::Configuration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::audit::{self, Auditor};
-use super::containers::ContainerCheck;
+use super::containers::{ContainerCheck, EVERYTHING_REPLICATED};
 use super::guest::{self, HostCheck};
 use super::served::{self, Served};
 use super::{
@@ -401,6 +401,9 @@ impl Prober {
             clients: Some(clients),
             listening: Some(listening),
             standby_ports: Some(standby_ports),
+            files: configuration
+                .is_whole_server()
+                .then(|| Confirmed.with(EVERYTHING_REPLICATED)),
             is_cut_off,
             blocked_on_standby: blocked_only_on(&of_standby, &reply.direct_ports),
             missing_plugins: reply.missing_plugins,
@@ -526,7 +529,8 @@ impl Prober {
             .iter()
             .copied()
             .chain(foreign)
-            .filter(|it| network::serves(**it, &addresses));
+            // A whole server has its own ports, whatever listens on its host.
+            .filter(|it| network::serves(**it, &addresses) && !configuration.is_whole_server());
         let at = |ip: &IpAddr| Vec::from_iter(own.iter().map(|it| SocketAddr::new(*ip, it.port())));
         let mut endpoints = named.to_vec();
         // The named ports of a module with units are only those of its databases.

@@ -1,7 +1,7 @@
 //! The evidence about the containers that this server serves. Gathering that about the standby also copies new images to it.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Pending, Unknown};
@@ -9,6 +9,7 @@ use api::peer::v1::{AdvisedResult, ContainerProbes, ProbeOutcome};
 use protect::compose::Stack;
 use protect::compose::observation::{AuditStack, FindNeeds, StackState};
 use protect::compose::verdict::Verdict;
+use protect::system::runtime::CheckSystemHost;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,6 +21,8 @@ use crate::services::observer::checked::AGE_MAX;
 use crate::services::rpc::task;
 
 const WHAT: &str = "could not check the containers";
+pub(in super::super) const EVERYTHING_REPLICATED: &str =
+    "all file systems of the system are replicated, except its shares";
 const INTERVAL: Duration = Duration::from_secs(30);
 /// A slow check is repeated after this many times its duration, up to `PAUSE_MAX`.
 const PAUSE_FACTOR: u32 = 50;
@@ -129,19 +132,30 @@ impl ContainerCheck {
         run: Run,
         is_urgent: bool,
     ) -> Option<ContainerProbes> {
-        let stack = Stack::of(subject.module.as_str(), report.configuration.as_ref()?)?;
-        Some(self.check(subject, stack, run, is_urgent).await)
+        let configuration = report.configuration.as_ref()?;
+        let deadline = is_urgent.then(|| Instant::now() + WAIT_MAX);
+        if let Some(system) = &configuration.system {
+            let probes = self
+                .check_system(subject, system.address, run, deadline)
+                .await;
+            return Some(ContainerProbes {
+                is_system: true,
+                ..probes
+            });
+        }
+        let stack = Stack::of(subject.module.as_str(), configuration)?;
+        Some(self.check(subject, stack, run, deadline).await)
     }
 
-    async fn check(
+    /// The last observation, or a new one if somebody waits until `deadline`. The error is the evidence if there is no current one.
+    async fn observation(
         &mut self,
         subject: &Subject,
-        stack: Stack,
+        manager: &str,
         run: Run,
-        is_urgent: bool,
-    ) -> ContainerProbes {
-        let (member, module) = (subject.member.clone(), &subject.module);
-        let deadline = is_urgent.then(|| Instant::now() + WAIT_MAX);
+        deadline: Option<Instant>,
+    ) -> Result<StackState, Box<ContainerProbes>> {
+        let (member, module) = (&subject.member, &subject.module);
         if let Some(deadline) = deadline {
             let (round, mut stacks) = (
                 *member.surveys_asked.borrow(),
@@ -156,20 +170,86 @@ impl ContainerCheck {
             );
         }
         let Some(entry) = member.probes.stack(module, Some(run.started_unix_ms)) else {
-            return ContainerProbes::default();
+            return Err(Box::default());
         };
         self.state = entry.found.clone().ok();
-        let state = match entry.found {
-            Ok(state) if entry.at.elapsed() <= AGE_MAX => state,
+        match entry.found {
+            Ok(state) if entry.at.elapsed() <= AGE_MAX => Ok(state),
             found => {
-                let why = found.err().unwrap_or_else(|| {
-                    format!("{} does not respond", stack.settings.engine.name())
-                });
-                return ContainerProbes {
+                let why = found
+                    .err()
+                    .unwrap_or_else(|| format!("{manager} does not respond"));
+                Err(Box::new(ContainerProbes {
                     running: Some(result(Unknown, &format!("{WHAT}: {why}"), "")),
                     ..ContainerProbes::default()
-                };
+                }))
             }
+        }
+    }
+
+    async fn check_system(
+        &mut self,
+        subject: &Subject,
+        address: Ipv4Addr,
+        run: Run,
+        deadline: Option<Instant>,
+    ) -> ContainerProbes {
+        let state = match self.observation(subject, "the system", run, deadline).await {
+            Ok(state) => state,
+            Err(probes) => return *probes,
+        };
+        let running = match &state.verdict {
+            Verdict::Broken(found) | Verdict::Failed(found, _) | Verdict::Halted(found) => {
+                result(Failed, &found.why, &found.next)
+            }
+            Verdict::Starting(name) => result(Pending, &format!("{name} is starting"), ""),
+            Verdict::Running(count) => result(
+                Confirmed,
+                &format!("{count} units of the system are active, with all their ports"),
+                "",
+            ),
+        };
+        let (member, check) = (
+            subject.member.clone(),
+            CheckSystemHost::new(address, state.parts.clone()),
+        );
+        let standby = self.standby.renew(
+            (run, state.parts),
+            deadline,
+            "it is being checked",
+            async move {
+                let Some(standby) = run.standby else {
+                    return result(NotChecked, "no standby is in sync", "");
+                };
+                match task::run(&member, standby, WHAT, check).await {
+                    Ok(()) => result(Confirmed, "it can boot the system", ""),
+                    Err(refusal) if refusal.is_unavailable() => result(Unknown, refusal.why(), ""),
+                    Err(refusal) => result(Failed, refusal.why(), refusal.next_command()),
+                }
+            },
+        );
+        ContainerProbes {
+            running: Some(running),
+            storage: Some(result(Confirmed, EVERYTHING_REPLICATED, "")),
+            standby: Some(standby.await),
+            is_system: true,
+        }
+    }
+
+    async fn check(
+        &mut self,
+        subject: &Subject,
+        stack: Stack,
+        run: Run,
+        deadline: Option<Instant>,
+    ) -> ContainerProbes {
+        let (member, module) = (subject.member.clone(), &subject.module);
+        let state = match self
+            .observation(subject, stack.settings.engine.name(), run, deadline)
+            .await
+        {
+            Ok(state) => state,
+            Err(probes) => return *probes,
         };
         let (running, key) = (running(&state, &stack), (run, state.parts));
         let (auditor, audit) = (member.clone(), AuditStack(stack.clone()));
@@ -220,6 +300,7 @@ impl ContainerCheck {
             running: Some(running),
             storage: Some(storage),
             standby: Some(standby),
+            is_system: false,
         }
     }
 }

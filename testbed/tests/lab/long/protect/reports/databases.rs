@@ -1,7 +1,5 @@
 //! Reports about databases.
 
-use std::process::Command;
-
 use testbed::guest::Image;
 
 use crate::long::pair::Pair;
@@ -11,11 +9,6 @@ const LISTEN: &str = "pg_conftool set listen_addresses '*'; systemctl restart po
 const DATA_DISK: &str = "/var/lib/postgresql";
 const FILL: &str = "! cat /dev/zero >/var/lib/postgresql/filler; sync";
 const FREE: &str = "rm /var/lib/postgresql/filler";
-/// A container cannot create a block device, so the host mounts one in the namespace `$1`, at `$2`.
-const MOUNT_DISK: &str = r#"image=$(mktemp); truncate -s 400M $image; mkfs.ext4 -q -m 0 $image
-device=$(losetup --find --show $image); rm $image; trap 'losetup -d $device' EXIT
-process=$(find /proc/[0-9]*/ns/mnt -lname "*${1//[^0-9]}*" -print -quit 2>/dev/null | cut -d/ -f3)
-nsenter -t $process -m -p sh -ec "mknod $device b $(stat -c '%Hr %Lr' $device); mount $device $2""#;
 
 fn sql(statement: &str) -> String {
     format!("sudo -u postgres psql -Atc '{statement}'")
@@ -35,11 +28,11 @@ fn has_orders(count: u32) -> String {
 fn database_on_small_disks() -> Pair {
     let pair = Pair::boot(Image::Debian13, "postgresql", LISTEN);
     for server in ["s1", "s2"] {
-        let namespace = pair.run(server, &format!("systemctl stop postgresql@17-main; cp -a {DATA_DISK} /root/data; readlink /proc/1/ns/mnt"));
-        let mounted = Command::new("bash")
-            .args(["-ec", MOUNT_DISK, "-", &namespace, DATA_DISK])
-            .status();
-        assert!(mounted.unwrap().success());
+        pair.run(
+            server,
+            &format!("systemctl stop postgresql@17-main; cp -a {DATA_DISK} /root/data"),
+        );
+        pair.mount_disk(server, DATA_DISK);
         pair.run(server, &format!("cp -a /root/data/. {DATA_DISK}; rm -r /root/data; systemctl start postgresql@17-main"));
     }
     pair.run(

@@ -9,24 +9,25 @@ use operations::{Preparation, Target};
 use protect::application::{Application, Reach};
 use protect::standby::CheckStandby;
 
-use super::adjustment::renamings;
-use super::joined;
-use super::proposal::{self, Proposal, Report, WHAT};
-use super::protecting::Order;
+use super::super::adjustment::renamings;
+use super::super::joined;
+use super::super::proposal;
+use super::super::protecting::Order;
+use super::{Proposal, Report, WHAT};
 use crate::core::cluster::operation::Step;
 use crate::member::Member;
 use crate::services::rpc::lookup::member_named;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
-pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
+pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
     let (member, request, module) = (&order.cluster.member, &order.request, &order.request.module);
     let (others, here) = (other_servers(member, request)?, member.name());
     let found = proposal::discover(member, proposal::discovery_of(request)?).await?;
     let (bytes, package) = proposal::pack(&found.configuration(order.address))?;
     // An interrupted run may have left the address on the other servers.
     if member.state().farm(&order.cluster.module).is_none() {
-        proposal::require_free(member, &package).await?;
+        proposal::require_free(member, package.configuration()).await?;
     }
     let mut plan = Plan::from_iter(proposal::findings(&found, order.address, module));
     plan.push(format!("source: {here}; change settings and content there, and the other servers follow one at a time"));
@@ -92,6 +93,7 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
             diagnosis: None,
         },
         preparation: Preparation {
+            exceptions: Default::default(),
             installation,
             application: found,
             stack: None,

@@ -13,9 +13,10 @@ use protect::guest::migration::CancelMove;
 use protect::guest::observation::ListGuests;
 use protect::guest::requirements::CheckHost;
 
-use super::joined;
-use super::proposal::{self, Proposal, Report, WHAT};
-use super::protecting::Order;
+use super::super::joined;
+use super::super::proposal;
+use super::super::protecting::Order;
+use super::{Proposal, Report, WHAT};
 use crate::core::cluster::operation::Step;
 use crate::core::replication::amounts::size;
 use crate::daemon::Daemon;
@@ -27,7 +28,7 @@ use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
 /// A libvirt that is down must not hide the services. `protect --vm` reports it.
-pub(super) async fn list(member: &Member) -> Vec<GuestView> {
+pub(in super::super) async fn list(member: &Member) -> Vec<GuestView> {
     task::run(member, member.id(), WHAT, ListGuests)
         .await
         .unwrap_or_default()
@@ -37,7 +38,7 @@ pub(super) async fn list(member: &Member) -> Vec<GuestView> {
 }
 
 /// The name for the module of the guest that `request` names, if it names one.
-pub(super) fn name_in(request: &ProtectRequest) -> Result<Option<String>, Refusal> {
+pub(in super::super) fn name_in(request: &ProtectRequest) -> Result<Option<String>, Refusal> {
     let lists = [
         &request.units,
         &request.compose,
@@ -61,7 +62,7 @@ pub(super) fn name_in(request: &ProtectRequest) -> Result<Option<String>, Refusa
     }
 }
 
-pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
+pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
     let (member, request, module) = (&order.cluster.member, &order.request, &order.request.module);
     let standby = proposal::choose_standby(member, &request.standby)?;
     let (here, there) = (member.name().to_string(), member.name_of(standby));
@@ -87,8 +88,9 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
     Ok(Proposal {
         plan: plan(&layout, module, [&here, &there]),
         approved: format!("{:?}", (&layout.directories, &layout.transfers)),
-        steps: Step::PROTECT_GUEST,
+        steps: Step::PROTECT_BY_ADOPTION,
         preparation: Preparation {
+            exceptions: Default::default(),
             installation: order.installation(bytes, &[standby]),
             application: Application::default(),
             stack: None,
@@ -108,7 +110,10 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
 }
 
 /// Upgrades a module of the template `vm`, while its guest runs. `None` if `old` is another package.
-pub(super) async fn convert(order: &Order, old: &Package) -> Result<Option<Plan>, Refusal> {
+pub(in super::super) async fn convert(
+    order: &Order,
+    old: &Package,
+) -> Result<Option<Plan>, Refusal> {
     let (cluster, request, module) = (&order.cluster, &order.request, &order.request.module);
     let text = old.files().find(|(name, _)| *name == CONFIGURATION);
     let text = text.filter(|_| *module == request.vm && old.configuration().guest.is_none());
@@ -231,7 +236,7 @@ fn plan(layout: &Layout, module: &str, [here, there]: [&str; 2]) -> Plan {
     lines
 }
 
-pub(super) async fn cancel_move(
+pub(in super::super) async fn cancel_move(
     daemon: &Daemon,
     request: ModuleRequest,
 ) -> Result<ChangeReply, Refusal> {

@@ -17,12 +17,13 @@ use protect::inventory::Inspect;
 use protect::logins::Occasion;
 use protect::standby::{CheckStandby, OwnData};
 
-use super::adjustment::{
+use super::super::adjustment::{
     Adjustment, Numbers, renamings, renumbering, replicated_on, restarts, step,
 };
-use super::proposal::{self, Proposal, Report, WHAT};
-use super::protecting::Order;
-use super::{coverage, joined, logins};
+use super::super::proposal;
+use super::super::protecting::Order;
+use super::super::{coverage, joined, logins};
+use super::{Proposal, Report, WHAT};
 use crate::core::cluster::operation::Step;
 use crate::core::replication::amounts::size;
 use crate::member::Member;
@@ -30,7 +31,7 @@ use crate::services::observer::readiness::matching;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
-pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
+pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
     let (member, request) = (&order.cluster.member, &order.request);
     let servers @ [_, standby] = [
         member.id(),
@@ -43,7 +44,7 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
     application.matching.follows = true;
     let (bytes, package) = proposal::pack(&application.configuration(order.address))?;
     let configuration = package.configuration();
-    proposal::require_free(member, &package).await?;
+    proposal::require_free(member, package.configuration()).await?;
     let stack = Stack::of(&request.module, configuration);
     let engine = match &stack {
         Some(stack) => Some(check_engine(member, standby, stack, &application, request).await?),
@@ -127,6 +128,7 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
             ..report(order, name)
         },
         preparation: Preparation {
+            exceptions: Default::default(),
             installation: order.installation(bytes, &[standby]),
             application,
             stack,
@@ -141,7 +143,7 @@ pub(super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
 }
 
 /// Without risks.
-pub(super) fn report(order: &Order, standby: &str) -> Report {
+pub(in super::super) fn report(order: &Order, standby: &str) -> Report {
     let (server, module) = (order.cluster.member.name(), &order.cluster.module);
     let mut done = Plan::from_iter([format!(
         "the application runs on {server} as module {module}, and {standby} is its standby"
@@ -243,7 +245,7 @@ fn risks(application: &Application, adjustment: &Adjustment, address: Option<IpA
 }
 
 /// The directory that the standby creates, with its owner's account, for a `replicated` one. An application with its own mounts has no such account.
-pub(super) fn to_create(replicated: &Path, configuration: &Configuration) -> PathBuf {
+pub(in super::super) fn to_create(replicated: &Path, configuration: &Configuration) -> PathBuf {
     replicated
         .parent()
         .filter(|_| configuration.has_own_mounts())

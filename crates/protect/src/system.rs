@@ -1,0 +1,64 @@
+//! A whole server as a system container. `docs/internals/systems.md` explains the design.
+
+pub mod conversion;
+mod files;
+mod health;
+mod network;
+pub mod observation;
+pub mod plan;
+pub mod runtime;
+mod units;
+
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+/// In each replicated directory, this one has the files that the system sees.
+const FILES: &str = "files";
+
+/// The system that a task is about.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct System {
+    /// Its module.
+    pub module: String,
+    /// Its `<system>`.
+    pub settings: module::System,
+    /// The replicated directories.
+    pub directories: Vec<PathBuf>,
+}
+
+impl System {
+    /// `None` if the module has no `<system>`.
+    pub fn of(module: &str, configuration: &module::Configuration) -> Option<System> {
+        Some(System {
+            module: module.to_owned(),
+            settings: configuration.system.clone()?,
+            directories: configuration.rfs.directories.clone(),
+        })
+    }
+
+    /// The unit of the host that runs it.
+    pub fn unit(&self) -> String {
+        unit_of(&self.module)
+    }
+
+    /// Its root directory, as the host sees it.
+    fn root(&self) -> PathBuf {
+        self.settings.directory.join(FILES)
+    }
+
+    /// The command that runs `words` inside it.
+    fn command(&self, words: &[&str]) -> String {
+        module::shell_words(&[&["skcli", "module", "exec", &self.module, "--"], words].concat())
+    }
+}
+
+fn unit_of(module: &str) -> String {
+    format!("sidekick-system-{module}.service")
+}
+
+/// Where the absolute `path` of a system is, if `top` is its root directory.
+fn below(top: &Path, path: impl AsRef<Path>) -> PathBuf {
+    let path = path.as_ref();
+    top.join(path.strip_prefix("/").unwrap_or(path))
+}

@@ -1,0 +1,182 @@
+use super::*;
+
+/// A module that has just started on a server, and whose unit `web` had port 80 on the other one.
+struct Watch {
+    record: Record,
+    histories: BTreeMap<String, History>,
+    may_repair: bool,
+}
+
+impl Watch {
+    fn new() -> Watch {
+        Watch {
+            record: [("web".to_owned(), [80].into())].into(),
+            histories: BTreeMap::new(),
+            may_repair: true,
+        }
+    }
+
+    /// The problems and repairs at `second`, as text.
+    fn at<const N: usize>(&mut self, second: u64, units: [(&str, Seen); N]) -> String {
+        let units = units.map(|(name, seen)| (name.to_owned(), seen)).into();
+        let now = Duration::from_secs(1000 + second);
+        let judgement = judge(
+            &mut self.record,
+            &mut self.histories,
+            &units,
+            self.may_repair,
+            now,
+        );
+        let problems = judgement
+            .problems
+            .iter()
+            .map(|(name, problem)| format!("{name} {problem:?}"));
+        let repairs = judgement
+            .repairs
+            .iter()
+            .map(|name| format!("restart {name}"));
+        Vec::from_iter(problems.chain(repairs)).join(", ")
+    }
+
+    fn web(&mut self, second: u64, seen: Seen) -> String {
+        self.at(second, [("web", seen)])
+    }
+}
+
+fn state(state: State) -> Seen {
+    Seen {
+        state,
+        ..Seen::default()
+    }
+}
+
+fn active(invocation: &str, ports: &[u16]) -> Seen {
+    Seen {
+        invocation: invocation.to_owned(),
+        ports: ports.iter().copied().collect(),
+        ..state(State::Active)
+    }
+}
+
+#[test]
+fn a_unit_that_was_started_manually_comes_back_after_a_failover() {
+    let mut watch = Watch::new();
+    assert_eq!(
+        watch.web(0, state(State::Stopped)),
+        "web Starting, restart web"
+    );
+    assert_eq!(watch.web(1, state(State::Stopped)), "web Down");
+    assert_eq!(watch.web(2, active("a", &[])), "web Starting");
+    assert_eq!(watch.web(3, active("a", &[80])), "");
+}
+
+#[test]
+fn a_unit_that_an_administrator_has_stopped_stays_stopped() {
+    for last in [State::Stopped, State::Gone] {
+        let mut watch = Watch::new();
+        watch.web(0, active("a", &[80]));
+        assert_eq!(watch.web(1, state(State::Changing)), "web Starting");
+        assert_eq!(watch.web(2, state(last)), "");
+        assert_eq!(watch.record, Record::new());
+    }
+}
+
+#[test]
+fn a_disabled_unit_stays_stopped_after_a_reboot() {
+    let mut watch = Watch::new();
+    watch.web(0, active("a", &[80]));
+    on_reboot(&mut watch.histories);
+    assert_eq!(watch.web(9, state(State::Stopped)), "");
+}
+
+#[test]
+fn a_failed_unit_is_restarted_with_growing_pauses_until_its_failure_is_reset() {
+    let mut watch = Watch::new();
+    let restarts =
+        (0..1000).filter(|second| watch.web(*second, state(State::Failed)).contains("restart"));
+    assert_eq!(
+        Vec::from_iter(restarts),
+        [0, 5, 15, 35, 75, 155, 315, 615, 915]
+    );
+    assert_eq!(watch.web(1000, state(State::Stopped)), "");
+}
+
+#[test]
+fn nothing_is_restarted_during_maintenance() {
+    let mut watch = Watch {
+        may_repair: false,
+        ..Watch::new()
+    };
+    assert_eq!(watch.web(0, state(State::Failed)), "web Down");
+}
+
+#[test]
+fn a_unit_that_has_never_run_is_not_expected() {
+    assert_eq!(
+        Watch::new().at(
+            0,
+            [("web", active("a", &[80])), ("new", state(State::Failed))]
+        ),
+        ""
+    );
+}
+
+#[test]
+fn a_unit_that_has_started_and_failed_between_two_looks_is_expected() {
+    let crashed = Seen {
+        has_run: true,
+        ..state(State::Failed)
+    };
+    assert_eq!(
+        Watch::new().at(0, [("web", active("a", &[80])), ("new", crashed)]),
+        "new Down, restart new"
+    );
+}
+
+#[test]
+fn a_unit_that_stops_with_a_failed_one_is_started_with_it() {
+    let mut watch = Watch::new();
+    watch.at(0, [("db", active("a", &[])), ("web", active("b", &[80]))]);
+    assert_eq!(
+        watch.at(
+            10,
+            [("db", state(State::Failed)), ("web", state(State::Stopped))]
+        ),
+        "db Down, web Starting, restart db, restart web"
+    );
+}
+
+#[test]
+fn a_port_that_does_not_come_back_is_reported_until_a_restart() {
+    let mut watch = Watch::new();
+    assert_eq!(watch.web(0, active("a", &[443])), "web Starting");
+    assert_eq!(watch.web(60, active("a", &[443])), "web Closed([80])");
+    assert_eq!(watch.web(70, active("b", &[443])), "");
+}
+
+#[test]
+fn a_reload_may_move_a_port_but_not_close_the_last_one() {
+    let mut watch = Watch::new();
+    watch.web(0, active("a", &[80]));
+    assert_eq!(watch.web(10, active("a", &[8080])), "");
+    assert_eq!(watch.web(20, active("a", &[])), "web Starting");
+    assert_eq!(watch.web(80, active("a", &[])), "web Closed([8080])");
+}
+
+#[test]
+fn a_service_is_restarted_only_when_all_its_ports_hang() {
+    let silent = |seconds: [u64; 2]| Seen {
+        silences: [80, 81]
+            .into_iter()
+            .zip(seconds.map(Duration::from_secs))
+            .collect(),
+        ..active("a", &[80, 81])
+    };
+    let mut watch = Watch::new();
+    assert_eq!(watch.web(0, silent([59, 59])), "");
+    assert_eq!(watch.web(1, silent([500, 0])), "web Silent([80])");
+    assert_eq!(
+        watch.web(2, silent([500, 180])),
+        "web Silent([80, 81]), restart web"
+    );
+}

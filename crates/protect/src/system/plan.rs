@@ -1,0 +1,424 @@
+//! Finds out whether a server can become a system container, and what would change.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use module::shell_words;
+use serde::{Deserialize, Serialize};
+
+use super::conversion::{Conversion, STATE, Stage};
+use super::files::{Entry, Files, Mounts, Uses};
+use super::network::Lan;
+use super::runtime::{self, CheckSystemHost};
+use super::units::{Census, Place};
+use crate::processes::{self, Process};
+use crate::systemd::Unit;
+use crate::{Error, Result, tree};
+
+/// The files in `/dev` that a system has too.
+const DEVICES: &str =
+    "console full fuse hugepages kmsg mqueue net null ptmx pts random shm tty urandom zero";
+/// Units that serve through the kernel, or need its control of loop devices and security profiles.
+const OF_KERNEL: [(&str, &str); 5] = [
+    ("nfs-server.", "the kernel's NFS server"),
+    ("rtslib-fb-targetctl.", "the kernel's iSCSI target"),
+    ("target.", "the kernel's iSCSI target"),
+    ("libvirt-guests.", "the manager of virtual machines"),
+    ("snap.", "a snap"),
+];
+
+/// What the operator leaves with the host.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Exceptions {
+    /// Units, which do not start inside.
+    pub units: Vec<String>,
+    /// Files and directories, which the system does not get.
+    pub paths: Vec<PathBuf>,
+}
+
+/// Examines this server, and changes nothing.
+#[derive(Serialize, Deserialize)]
+pub struct PlanSystem {
+    /// The new module.
+    pub module: String,
+    /// The address of the system.
+    pub address: Ipv4Addr,
+    /// What stays with the host.
+    pub exceptions: Exceptions,
+    /// The name of this member.
+    pub server: String,
+    /// Whether the cluster reaches this member at `address`.
+    pub is_of_cluster: bool,
+}
+
+/// The result of [`PlanSystem`].
+#[derive(Serialize, Deserialize)]
+pub struct Layout {
+    /// The name of its network interface.
+    pub interface: String,
+    /// The host's remaining address there, if it gives the system its own.
+    pub host_address: Option<Ipv4Addr>,
+    /// An `unprotect` has left the system running here, so nothing is converted.
+    pub is_converted: bool,
+    /// The services that move into the system.
+    pub services: Vec<String>,
+    /// The services that run on the host alone.
+    pub host_services: Vec<String>,
+    /// The directories that are renamed, with their sizes in bytes.
+    pub moves: Vec<(PathBuf, u64)>,
+    /// What each host must have. It lists the replicated directories.
+    pub needs: CheckSystemHost,
+    /// What will be different inside.
+    pub risks: Vec<String>,
+}
+
+/// This server as it is now.
+pub(super) struct Server {
+    pub(super) census: Census,
+    pub(super) lan: Lan,
+    pub(super) files: Files,
+    entries: Vec<Entry>,
+    mounts: Mounts,
+}
+
+impl PlanSystem {
+    pub(crate) fn run(self, root: &Path) -> Result<Layout> {
+        if root != Path::new("/") || !systemd::Systemd::of(root).is_booted() {
+            return Err(Error::new(
+                "this server was not booted with systemd, or the daemon runs with --root",
+                "",
+            ));
+        }
+        let mut needs = CheckSystemHost::new(self.address, runtime::kernel_modules(root));
+        needs.clone().run(root)?;
+        let directory = module::System::directory_on(root, &self.module);
+        if let Some(conversion) = Conversion::read(&directory)? {
+            return self.plan_again(&conversion, needs);
+        }
+        runtime::require_program("rsync", "rsync")?;
+        require_no_other_module(root)?;
+        let server = Server::examine(&self.module, self.address, &self.exceptions)?;
+        let (lan, files) = (&server.lan, &server.files);
+        if lan.is_configured {
+            lan.require_movable(self.address, &self.server, self.is_of_cluster)?;
+        }
+        let size_of = |top: &PathBuf| {
+            server
+                .entries
+                .iter()
+                .find(|entry| entry.path == *top)
+                .map_or(0, |entry| entry.bytes)
+        };
+        let mut copied = Vec::new();
+        for volume in &files.volumes {
+            let own = server
+                .entries
+                .iter()
+                .filter(|entry| files.volume_of(&entry.path) == volume);
+            let not_moved = own
+                .clone()
+                .filter(|entry| !files.moves.contains(&entry.path));
+            copied.push((
+                files.directory(volume),
+                not_moved.map(|entry| entry.bytes).sum(),
+            ));
+            needs
+                .room
+                .push((files.directory(volume), own.map(|entry| entry.bytes).sum()));
+        }
+        runtime::require_room(&copied)?;
+        let running = |place| {
+            let services = server
+                .census
+                .at(place)
+                .filter(|unit| unit.get("SubState") == "running" && unit.is_service());
+            Vec::from_iter(services.map(|unit| unit.id().trim_end_matches(".service").to_owned()))
+        };
+        Ok(Layout {
+            interface: lan.interface.clone(),
+            host_address: lan.host.filter(|_| lan.is_configured),
+            is_converted: false,
+            services: running(Place::System),
+            host_services: running(Place::Host),
+            moves: files
+                .moves
+                .iter()
+                .map(|path| (path.clone(), size_of(path)))
+                .collect(),
+            risks: server.risks(self.address),
+            needs,
+        })
+    }
+
+    fn plan_again(&self, conversion: &Conversion, mut needs: CheckSystemHost) -> Result<Layout> {
+        let files = &conversion.files;
+        if conversion.stage != Stage::Proven || !runtime::is_released(&self.module)? {
+            return Err(in_the_way(&files.directory("/".as_ref())));
+        }
+        needs.room = Vec::from_iter(
+            files
+                .volumes
+                .iter()
+                .map(|volume| (files.directory(volume), 0)),
+        );
+        Ok(Layout {
+            interface: conversion.lan.interface.clone(),
+            host_address: None,
+            is_converted: true,
+            services: Vec::new(),
+            host_services: Vec::new(),
+            moves: Vec::new(),
+            risks: Vec::new(),
+            needs,
+        })
+    }
+}
+
+fn in_the_way(directory: &Path) -> Error {
+    Error::new(
+        format!(
+            "{} has the system of an earlier module, which does not run here and may be stale",
+            directory.display()
+        ),
+        "run the command on the server where that system runs, or repeat it with another --name",
+    )
+}
+
+/// The files of another module would be missing in the system, and blocked units would start there.
+fn require_no_other_module(root: &Path) -> Result<()> {
+    let is_of_system = |unit: &String| unit.starts_with("sidekick-system-");
+    let blocked = crate::guard::blocked(root);
+    if let Some((module, _)) = blocked
+        .iter()
+        .find(|(_, units)| !units.iter().all(is_of_system))
+    {
+        return Err(match module.strip_prefix("former-") {
+            Some(former) => Error::new(
+                format!(
+                    "the services of this server are blocked, because module {former} has taken their place"
+                ),
+                format!(
+                    "if that system runs here, repeat the command with --name {former}; to use the stale services: skcli unprotect {module} --force"
+                ),
+            ),
+            None => Error::new(
+                format!("module {module} controls units of this server"),
+                format!("skcli unprotect {module}"),
+            ),
+        });
+    }
+    let is_other = |mount: &&mountinfo::Mount| {
+        mount.source == "sidekick" && module::System::mount_point(&mount.point).is_none()
+    };
+    match tree::mounts()?.iter().find(is_other) {
+        Some(mount) => Err(Error::new(
+            format!("another module replicates {}", mount.point.display()),
+            "skcli module list    # unprotect or uninstall it first",
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Whether `process` stops with the conversion, and starts again inside.
+pub(super) fn is_moving(process: &Process, census: &Census) -> bool {
+    let is_of_engine = || {
+        let groups = process.control_groups();
+        process.unit.is_empty()
+            && ["/docker-", "/libpod-"]
+                .iter()
+                .any(|scope| groups.contains(scope))
+    };
+    census
+        .find(&process.unit)
+        .is_some_and(|(_, place)| *place == Place::System)
+        || is_of_engine()
+}
+
+impl Server {
+    /// Fails for whatever cannot run in a container.
+    pub(super) fn examine(
+        module: &str,
+        address: Ipv4Addr,
+        exceptions: &Exceptions,
+    ) -> Result<Server> {
+        if std::fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode == b"1") {
+            return Err(Error::new(
+                "SELinux is enforcing, and a mirror has one label for all its files",
+                "skcli protect UNIT --address IP    # or make SELinux permissive on both servers",
+            ));
+        }
+        let (census, lan) = (Census::take(&exceptions.units)?, Lan::of(address)?);
+        let is_known = |name: &&String| {
+            census
+                .0
+                .iter()
+                .any(|(unit, _)| unit.id() == *name || unit.id().starts_with(&format!("{name}.")))
+        };
+        if let Some(name) = exceptions.units.iter().find(|name| !is_known(name)) {
+            return Err(Error::new(
+                format!("there is no unit {name:?}"),
+                "systemctl list-units",
+            ));
+        }
+        for unit in census
+            .at(Place::System)
+            .chain(census.at(Place::Both))
+            .filter(|unit| unit.is_active())
+        {
+            require_no_kernel_service(unit)?;
+        }
+        let mut uses = Uses::default();
+        for process in processes::all() {
+            let service = census
+                .find(&process.unit)
+                .filter(|(unit, _)| unit.get("Transient") != "yes");
+            if is_moving(&process, &census) {
+                require_no_device(&process)?;
+            } else if service.is_some() || process.id == 1 {
+                uses.of_services.extend(
+                    process
+                        .used()
+                        .filter(|_| !process.unit.starts_with("sidekick")),
+                );
+            } else {
+                require_no_port(&process)?;
+                uses.of_sessions.extend(process.used());
+            }
+        }
+        let mounts = Mounts::of(&tree::mounts()?);
+        let (files, entries) = Files::measure(module, &exceptions.paths, &mounts, &uses)?;
+        if files
+            .volumes
+            .first()
+            .is_none_or(|first| first.parent().is_some())
+        {
+            return Err(Error::new(
+                "the root directory cannot stay with the host",
+                "repeat the command without --local /",
+            ));
+        }
+        if let Some(directory) = files
+            .volumes
+            .iter()
+            .map(|volume| files.directory(volume))
+            .find(|directory| directory.join(STATE).exists())
+        {
+            return Err(in_the_way(&directory));
+        }
+        Ok(Server {
+            census,
+            lan,
+            files,
+            entries,
+            mounts,
+        })
+    }
+
+    fn risks(&self, address: Ipv4Addr) -> Vec<String> {
+        let mut risks = Vec::new();
+        if let Some(host) = self.lan.host.filter(|_| !self.lan.is_configured) {
+            risks.push(format!(
+                "clients and settings that name {host} still mean the host, and must name {address}"
+            ));
+        }
+        let is_physical = |name: &&String| {
+            !["docker", "br-", "podman", "tun", "tap", "wg"]
+                .iter()
+                .any(|start| name.starts_with(start))
+        };
+        let others = Vec::from_iter(self.lan.others.iter().filter(is_physical).cloned());
+        if !others.is_empty() {
+            risks.push(format!(
+                "the system has only the interface {}, and not {}",
+                self.lan.interface,
+                others.join(", ")
+            ));
+        }
+        let foreign = Vec::from_iter(
+            self.mounts
+                .foreign
+                .iter()
+                .map(|point| point.display().to_string()),
+        );
+        if !foreign.is_empty() {
+            risks.push(format!("these are not replicated, and the system mounts only the shares in its /etc/fstab: {}", foreign.join(", ")));
+        }
+        if self
+            .census
+            .at(Place::Host)
+            .any(|unit| unit.stem() == "apparmor" && unit.is_active())
+        {
+            risks.push(
+                "the system loads no AppArmor profiles, so its services may be less confined"
+                    .to_owned(),
+            );
+        }
+        risks.push("root in the system is as powerful as root on its host, and its kernel settings apply to each host that runs it".to_owned());
+        risks
+    }
+}
+
+fn leave_out(unit: &str) -> String {
+    format!(
+        "repeat the command with {}, which leaves it unprotected on this host",
+        shell_words(&["--without", unit])
+    )
+}
+
+fn require_no_kernel_service(unit: &Unit) -> Result<()> {
+    match OF_KERNEL
+        .iter()
+        .find(|(start, _)| unit.id().starts_with(start))
+    {
+        Some((_, what)) => Err(Error::new(
+            format!("{} is {what}, which cannot run in a container", unit.id()),
+            leave_out(unit.id()),
+        )),
+        None => Ok(()),
+    }
+}
+
+fn require_no_device(process: &Process) -> Result<()> {
+    let is_missing = |path: &PathBuf| {
+        let name = path
+            .strip_prefix("/dev")
+            .ok()
+            .and_then(|rest| rest.iter().next()?.to_str()?.split(' ').next());
+        name.is_some_and(|name| !DEVICES.split(' ').any(|known| known == name))
+    };
+    if let Some(device) = process
+        .used()
+        .find(is_missing)
+        .filter(|_| !process.unit.is_empty())
+    {
+        let why = format!(
+            "{} uses the device {}, which the standby does not share",
+            process.describe(),
+            device.display()
+        );
+        return Err(Error::new(why, leave_out(&process.unit)));
+    }
+    Ok(())
+}
+
+/// A boot would not start it, so it would be missing inside.
+fn require_no_port(process: &Process) -> Result<()> {
+    let listeners = processes::listeners([process]);
+    let ports = BTreeSet::from_iter(
+        listeners
+            .iter()
+            .filter(|(bound, is_tcp)| *is_tcp && !bound.ip().is_loopback())
+            .map(|(bound, _)| bound.port()),
+    );
+    match ports.first() {
+        Some(port) => Err(Error::new(
+            format!(
+                "{} listens on port {port}, but no service starts it",
+                process.describe()
+            ),
+            "stop it, or run it as a service of systemd; then repeat the command",
+        )),
+        None => Ok(()),
+    }
+}

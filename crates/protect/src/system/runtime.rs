@@ -1,0 +1,538 @@
+//! Runs a system with systemd-nspawn, and enters it. Its unit and scripts need no program of Sidekick, so it outlasts its module.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::net::Ipv4Addr;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use module::shell_words;
+use program::Program;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use serde::{Deserialize, Serialize};
+
+use super::network::Lan;
+use super::{FILES, System, below, unit_of};
+use crate::error::{Context as _, Error, Result};
+use crate::systemd::{Systemd, Unit};
+use crate::tree;
+
+/// Inside the system, where its administrator can edit it.
+pub(super) const BOOT_SCRIPT: &str = "/etc/sidekick-boot";
+const NAMESPACES: &str = "/run/netns";
+const NAMESPACE_PREFIX: &str = "sidekick-system-";
+/// A boot that takes longer continues while the module counts as started.
+const BOOT_WAIT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const SETTINGS_BYTES_MAX: u64 = 64 << 10;
+/// Fails unless the kernel has what `start.sh` uses.
+const FILTER_TRIAL: &str = "ip link add one type veth peer name two; tc qdisc add dev one clsact
+    tc filter add dev one ingress protocol ip u32 match u32 0 0 action mirred egress redirect dev two";
+
+/// Writes the unit and the start script for this host.
+#[derive(Serialize, Deserialize)]
+pub struct InstallSystem(pub System);
+
+/// Waits for a while until the system has booted.
+#[derive(Serialize, Deserialize)]
+pub struct AwaitBoot(pub System);
+
+/// Fails unless this server could run a system.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CheckSystemHost {
+    address: Ipv4Addr,
+    architecture: String,
+    kernel_modules: BTreeSet<String>,
+    /// Directories that are about to be filled, with the bytes that each needs.
+    pub room: Vec<(PathBuf, u64)>,
+}
+
+/// What the unit of a system is doing.
+#[derive(Debug, PartialEq)]
+pub(super) enum Life {
+    /// With a text that is different for each boot.
+    Running(String),
+    /// It is starting, stopping or rebooting.
+    Changing,
+    PoweredOff,
+    Dead,
+}
+
+impl InstallSystem {
+    pub(crate) fn run(self, _: &Path) -> Result<()> {
+        self.0.install()
+    }
+}
+
+impl AwaitBoot {
+    pub(crate) fn run(self, _: &Path) -> Result<()> {
+        let began = Instant::now();
+        while began.elapsed() < BOOT_WAIT
+            && matches!(self.0.life()?, Life::Running(_) | Life::Changing)
+        {
+            if self
+                .0
+                .state()
+                .is_ok_and(|state| ["running", "degraded", "maintenance"].contains(&state.as_str()))
+            {
+                break;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+}
+
+impl CheckSystemHost {
+    /// For a system of this server's architecture that loads `kernel_modules`.
+    pub fn new(address: Ipv4Addr, kernel_modules: BTreeSet<String>) -> CheckSystemHost {
+        CheckSystemHost {
+            address,
+            architecture: std::env::consts::ARCH.to_owned(),
+            kernel_modules,
+            room: Vec::new(),
+        }
+    }
+
+    pub(crate) fn run(self, _: &Path) -> Result<()> {
+        if self.architecture != std::env::consts::ARCH {
+            return Err(Error::new(
+                format!("its processor is not {}", self.architecture),
+                "",
+            ));
+        }
+        require_program("systemd-nspawn", "systemd-container")?;
+        require_program(
+            "tc",
+            if Path::new("/etc/debian_version").exists() {
+                "iproute2"
+            } else {
+                "iproute-tc"
+            },
+        )?;
+        let lan = Lan::of(self.address)?;
+        Program::new("unshare", &["--net", "sh", "-ec", FILTER_TRIAL])
+            .run()
+            .map_err(|error| {
+                Error::new(
+                    format!("its kernel cannot pass frames to a container: {error}"),
+                    "modprobe --all veth sch_ingress cls_u32 act_mirred",
+                )
+            })?;
+        if Program::new("tc", &["qdisc", "show", "dev", &lan.interface])
+            .run()?
+            .contains("qdisc ingress")
+        {
+            let why = format!(
+                "{} has an ingress qdisc, which leaves no place for the filters of a system",
+                lan.interface
+            );
+            return Err(Error::new(
+                why,
+                shell_words(&["tc", "qdisc", "delete", "dev", &lan.interface, "ingress"]),
+            ));
+        }
+        for name in self.kernel_modules.iter().filter(|name| !is_loaded(name)) {
+            Program::new("modprobe", &["--dry-run", "--", name])
+                .run()
+                .map_err(|_| {
+                    Error::new(
+                        format!(
+                            "it lacks the kernel module {name}, which the system loads at boot"
+                        ),
+                        shell_words(&["modinfo", name]),
+                    )
+                })?;
+        }
+        require_room(&self.room)
+    }
+}
+
+pub(super) fn require_program(name: &str, package: &str) -> Result<()> {
+    let directories = ["/usr/bin", "/usr/sbin", "/bin", "/sbin"];
+    if directories
+        .iter()
+        .any(|directory| Path::new(directory).join(name).exists())
+    {
+        return Ok(());
+    }
+    let manager = if Path::new("/etc/debian_version").exists() {
+        "apt"
+    } else {
+        "dnf"
+    };
+    Err(Error::new(
+        format!("the program {name} is missing"),
+        format!("{manager} install {package}"),
+    ))
+}
+
+/// Fails unless each file system has the bytes for its directories, which need not exist yet.
+pub(super) fn require_room(directories: &[(PathBuf, u64)]) -> Result<()> {
+    let mut needed = BTreeMap::<u64, u64>::new();
+    for (directory, bytes) in directories {
+        let Some((top, metadata)) = directory
+            .ancestors()
+            .find_map(|top| Some((top, top.metadata().ok()?)))
+        else {
+            continue;
+        };
+        let (total, space) = (
+            needed.entry(metadata.dev()).or_default(),
+            rustix::fs::statvfs(top).at("measure", top)?,
+        );
+        *total += bytes;
+        let free = space.f_bavail * space.f_frsize;
+        if *total > free {
+            let why = format!(
+                "{} needs {} MiB, and {} MiB are free there",
+                directory.display(),
+                *total >> 20,
+                free >> 20
+            );
+            return Err(Error::new(
+                why,
+                "free some space, or leave a directory with the host by --local PATH",
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn is_loaded(kernel_module: &str) -> bool {
+    Path::new("/sys/module")
+        .join(kernel_module.replace('-', "_"))
+        .exists()
+}
+
+/// The kernel modules that the system in `root` wants at boot.
+fn wanted_modules(root: &Path) -> BTreeSet<String> {
+    let files = tree::children(&below(root, "/etc/modules-load.d"))
+        .into_iter()
+        .chain([below(root, "/etc/modules")]);
+    let text =
+        Vec::from_iter(files.map(|file| tree::read_settings(&file, SETTINGS_BYTES_MAX))).join("\n");
+    let is_name = |word: &&str| {
+        !word.starts_with('-')
+            && word
+                .chars()
+                .all(|sign| sign.is_ascii_alphanumeric() || "-_".contains(sign))
+    };
+    let names = text
+        .lines()
+        .filter_map(|line| line.split_whitespace().next());
+    names.filter(is_name).map(str::to_owned).collect()
+}
+
+/// Those of them that this host has loaded.
+pub(super) fn kernel_modules(root: &Path) -> BTreeSet<String> {
+    wanted_modules(root)
+        .into_iter()
+        .filter(|name| is_loaded(name))
+        .collect()
+}
+
+/// Whether the system of `module` starts at each boot of this server, without Sidekick.
+pub(super) fn is_released(module: &str) -> Result<bool> {
+    Ok(Systemd::of("/".as_ref())
+        .show(&[unit_of(module)])?
+        .iter()
+        .any(Unit::is_enabled))
+}
+
+fn start_script_of(module: &str) -> PathBuf {
+    Path::new("/etc").join(module::System::PARENT).join(module)
+}
+
+/// The program that removes the network of a stopped system from this host, if that has ever run it.
+pub fn disconnection(module: &str) -> Option<Program> {
+    let is_connected = Path::new(NAMESPACES)
+        .join(format!("{NAMESPACE_PREFIX}{module}"))
+        .exists();
+    is_connected.then(|| {
+        Program::new("sh", &[])
+            .arg(start_script_of(module))
+            .arg("stop")
+    })
+}
+
+/// The modules whose systems have a network on this host.
+pub fn connected_modules() -> Vec<String> {
+    let namespaces = tree::children(NAMESPACES.as_ref());
+    let modules = namespaces
+        .iter()
+        .filter_map(|path| tree::name(path).strip_prefix(NAMESPACE_PREFIX));
+    modules.map(str::to_owned).collect()
+}
+
+/// Moves the calling thread into the network of the system of `module`.
+pub fn join_network(module: &str) -> Result<()> {
+    let path = Path::new(NAMESPACES).join(format!("{NAMESPACE_PREFIX}{module}"));
+    let namespace = File::open(&path).at("open", &path)?;
+    move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
+        .at("enter", &path)
+}
+
+/// A program that runs its further arguments inside the system of `module`.
+pub fn enter(module: &str) -> Result<Program> {
+    let group = Path::new("/sys/fs/cgroup/system.slice")
+        .join(unit_of(module))
+        .join("payload/init.scope/cgroup.procs");
+    let processes = fs::read_to_string(group).unwrap_or_default();
+    // A child of systemd is there too until it has entered its unit. It has the same namespaces.
+    let init = processes
+        .lines()
+        .next()
+        .ok_or_else(|| Error::new("the system does not run on this server", ""))?;
+    // A shutdown stops all processes for a moment. An nsenter that forks would stop itself too, and its child would block the reboot.
+    let nsenter = Program::new(
+        "nsenter",
+        &[
+            "--all",
+            "--no-fork",
+            "--target",
+            init,
+            "/bin/sh",
+            "-c",
+            r#""$@"; exit"#,
+            "sh",
+        ],
+    );
+    let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+    Ok(nsenter.with(|command| command.env("HOME", "/root").env("PATH", path)))
+}
+
+/// The first process of a system. `routes` are arguments of `ip`.
+pub(super) fn boot_script(routes: &[Vec<String>], masked: &BTreeSet<&str>) -> String {
+    let routes = String::from_iter(
+        routes
+            .iter()
+            .map(|route| format!("ip {}\n", shell_words(route))),
+    );
+    let masked = Vec::from_iter(masked.iter().map(|unit| shell_words(&[unit]))).join(" \\\n    ");
+    format!(
+        r#"# The first process of this system, which runs as a container. Edit it as you like; changes apply from the next reboot.
+PATH=/usr/sbin:/usr/bin:/sbin:/bin
+
+# The host has configured the address. No network manager runs here.
+{routes}
+# Settings such as vm.* apply to the host.
+[ "$1" != writable ] || mount -o remount,bind,rw /proc/sys
+
+# These units belong to the host.
+mkdir -p /run/systemd/system.control
+for unit in \
+    {masked}
+do
+    ln -s /dev/null "/run/systemd/system.control/$unit"
+done
+
+exec /lib/systemd/systemd
+"#
+    )
+}
+
+impl System {
+    pub(super) fn life(&self) -> Result<Life> {
+        let unit = Systemd::of("/".as_ref())
+            .show(&[self.unit()])?
+            .pop()
+            .unwrap_or_default();
+        Ok(match unit.state() {
+            "active" => Life::Running(unit.get("InvocationID").to_owned()),
+            "inactive" if unit.number("Job") == 0 => Life::PoweredOff,
+            "failed" => Life::Dead,
+            _ => Life::Changing,
+        })
+    }
+
+    /// The `SystemState` of its systemd.
+    pub(super) fn state(&self) -> Result<String> {
+        let query =
+            enter(&self.module)?.args(["systemctl", "show", "--property=SystemState", "--value"]);
+        Ok(query.within(BOOT_WAIT).run()?.trim().to_owned())
+    }
+
+    fn unit_file(&self) -> PathBuf {
+        Path::new("/etc/systemd/system").join(self.unit())
+    }
+
+    pub(super) fn install(&self) -> Result<()> {
+        let script = self.start_script(
+            &Lan::of(self.settings.address)?,
+            &wanted_modules(&self.root()),
+        );
+        for (path, text) in [
+            (start_script_of(&self.module), script),
+            (self.unit_file(), self.unit_text()),
+        ] {
+            // A full or read-only /etc must not prevent a failover while nothing has changed.
+            if fs::read_to_string(&path).ok().as_ref() != Some(&text) {
+                tree::replace(&path, text.as_bytes())?;
+                Systemd::of("/".as_ref()).reload()?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn uninstall(&self) -> Result<()> {
+        disconnection(&self.module).map(Program::run).transpose()?;
+        tree::remove(&self.unit_file())?;
+        tree::remove(&start_script_of(&self.module))?;
+        Systemd::of("/".as_ref()).reload()
+    }
+
+    /// Makes it start at boot, or stops it and ends that.
+    pub(super) fn set_released(&self, is_released: bool) -> Result<()> {
+        let verb: &[&str] = if is_released {
+            &["enable"]
+        } else {
+            &["disable", "--now"]
+        };
+        Program::new("systemctl", verb)
+            .arg(self.unit())
+            .within(Duration::MAX)
+            .run()?;
+        rustix::fs::syncfs(File::open("/etc").at("open", "/etc")?).at("sync", "/etc")
+    }
+
+    /// systemd-nspawn exits with 133 when its system reboots.
+    fn unit_text(&self) -> String {
+        let (module, script) = (&self.module, start_script_of(&self.module));
+        let script = script.display();
+        format!(
+            "[Unit]
+Description=System container {module}
+Wants=network-online.target
+After=network-online.target remote-fs.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart=/bin/sh {script} start
+ExecStopPost=/bin/sh {script} stop
+SyslogIdentifier={module}
+SuccessExitStatus=133
+RestartForceExitStatus=133
+KillMode=mixed
+TimeoutStopSec=280
+Delegate=yes
+TasksMax=infinity
+
+[Install]
+WantedBy=multi-user.target
+"
+        )
+    }
+
+    fn start_script(&self, lan: &Lan, kernel_modules: &BTreeSet<String>) -> String {
+        let (module, address) = (&self.module, self.settings.address);
+        let word = address.to_bits();
+        let variables = [
+            ("lan", lan.interface.clone()),
+            ("interface", self.settings.interface.clone()),
+            ("address", address.to_string()),
+            ("address_word", format!("{word:#x}")),
+            ("prefix_length", lan.prefix_length.to_string()),
+            (
+                "broadcast",
+                Ipv4Addr::from_bits(word | u32::MAX >> lan.prefix_length).to_string(),
+            ),
+            ("link", format!("sk{word:08x}")),
+            // Two for each address of a subnet, between those of farms and those that tc chooses by itself.
+            ("priority", (0x2000 + 2 * (word & 0x3fff)).to_string()),
+            ("space", format!("{NAMESPACE_PREFIX}{module}")),
+            (
+                "permit",
+                crate::guard::Guard::new("/".as_ref(), module)
+                    .permit()
+                    .display()
+                    .to_string(),
+            ),
+            (
+                "modules",
+                Vec::from_iter(kernel_modules.iter().cloned()).join(" "),
+            ),
+        ];
+        let variables = String::from_iter(
+            variables.map(|(name, value)| format!("{name}={}\n", shell_words(&[value]))),
+        );
+        let escaped = |path: &Path| {
+            path.to_string_lossy()
+                .replace('\\', r"\\")
+                .replace(':', r"\:")
+        };
+        let mut options = vec![
+            format!("--machine={NAMESPACE_PREFIX}{word:08x}"),
+            format!("--directory={}", self.root().display()),
+        ];
+        for directory in self
+            .directories
+            .iter()
+            .filter(|directory| **directory != self.settings.directory)
+        {
+            // A directory that was added later has the same path inside.
+            let (source, target) = match module::System::mount_point(directory) {
+                Some(point) => (directory.join(FILES), point),
+                None => (directory.clone(), directory.as_path()),
+            };
+            options.push(format!("--bind={}:{}", escaped(&source), escaped(target)));
+        }
+        let options = shell_words(&options);
+        let launch =
+            format!("launch() {{ exec \"$@\" {options} /bin/sh {BOOT_SCRIPT} \"$kernel\"; }}\n");
+        format!(
+            "# Sidekick writes this file before each start. After `skcli unprotect`, you can edit it.\n{variables}{launch}\n{}",
+            include_str!("start.sh")
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_point_stays_text_in_the_start_script() {
+        let directories = [
+            "/sidekick-systems/a",
+            "/srv/it's $(a):b/sidekick-systems/a",
+            "/mnt/later",
+        ]
+        .map(PathBuf::from);
+        let system = System {
+            module: "a".to_owned(),
+            settings: module::System {
+                interface: "eth0".to_owned(),
+                address: Ipv4Addr::new(10, 0, 1, 100),
+                directory: directories[0].clone(),
+            },
+            directories: directories.into(),
+        };
+        let lan = r#"{"interface":"ens3","prefix_length":22,"host":null,"is_configured":false,"is_leased":false,"others":[]}"#;
+        let script = system.start_script(&serde_json::from_str(lan).unwrap(), &BTreeSet::new());
+        let head = script.split_once("\n\n").unwrap().0;
+        let printed = Program::new(
+            "sh",
+            &[
+                "-c",
+                &format!("{head}\nkernel=k; launch printf '%s\\n' $broadcast"),
+            ],
+        )
+        .run();
+        assert_eq!(
+            printed.unwrap(),
+            r"10.0.3.255
+--machine=sidekick-system-0a000164
+--directory=/sidekick-systems/a/files
+--bind=/srv/it's $(a)\:b/sidekick-systems/a/files:/srv/it's $(a)\:b
+--bind=/mnt/later:/mnt/later
+/bin/sh
+/etc/sidekick-boot
+k
+"
+        );
+    }
+}

@@ -1,0 +1,360 @@
+//! `skcli protect --whole-server`, with a standby that has none of the applications.
+
+use testbed::guest::Image;
+use testbed::lab::CLIENT;
+use testbed::wait;
+
+use super::{DEADLINE, Pair};
+
+const OF_HOST: &str = "apt-get install --no-install-recommends systemd-container rsync";
+/// The lab mounts these two directories in each server.
+const PROTECT: &str =
+    "skcli protect --whole-server --name office --local /mnt/packages --local /vagrant";
+const INSIDE: &str = "skcli module exec office --";
+const ARCHIVE: &str = "mkdir -p /srv/archive; echo kept >/srv/archive/page; fallocate --length 520M /srv/archive/tape
+    printf '[Service]\nExecStart=python3 -m http.server -d /srv/archive 8081\n[Install]\nWantedBy=multi-user.target\n' >/etc/systemd/system/archive.service
+    systemctl --quiet enable --now archive";
+/// Like many services in Java, it exits with an error when it is asked to stop.
+const STUBBORN: &str = r#"printf '[Service]\nExecStart=sh -c "trap \\"exit 143\\" TERM; sleep 1d & wait"\n' >/etc/systemd/system/stubborn.service
+    systemctl start stubborn"#;
+const SERVES: &str = "curl -fsm 2 10.77.1.100:8081/page | grep -x kept";
+const SERVES_PLAIN: &str = "curl -fsm 2 10.77.1.1:8081/page | grep -x kept";
+
+impl Pair {
+    /// Only s1 has `packages`, and has run `setup`.
+    fn of_office(packages: &str, setup: &str) -> Pair {
+        let pair = Pair::prepared(Image::Whole, [&format!("{OF_HOST} {packages}"), OF_HOST]);
+        pair.guest("s1").run(setup).unwrap();
+        pair.form_cluster();
+        pair
+    }
+
+    #[track_caller]
+    fn convert(&self, address: &str) {
+        self.run("s1", &format!("{PROTECT} --address {address} --yes"));
+        self.wait_healthy();
+    }
+
+    #[track_caller]
+    fn inside(&self, server: &str, script: &str) -> String {
+        self.run(
+            server,
+            &format!("{INSIDE} bash -es <<'INSIDE'\n{script}\nINSIDE"),
+        )
+    }
+
+    #[track_caller]
+    fn until_client(&self, script: &str) -> String {
+        let attempt = || {
+            self.lab
+                .shell_within(CLIENT, script, DEADLINE)
+                .map_err(|error| format!("{error:#}"))
+        };
+        wait::until(script, DEADLINE, attempt).unwrap()
+    }
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn everything_works_after_a_power_cut() {
+    needs::programs(&["ssh-keyscan"]);
+    let setup = [include_str!("shop.sh"), include_str!("office.sh")].concat();
+    let pair = Pair::of_office(
+        "postgresql exim4-daemon-light swaks openssh-server nftables",
+        &setup,
+    );
+    let host_key = |address| {
+        pair.until_client(&format!(
+            "ssh-keyscan -t ed25519 {address} | grep -o 'AAAA.*'"
+        ))
+    };
+    let key = host_key("10.77.1.1");
+    pair.until_client("curl -fs -X POST 10.77.1.1:8080");
+    pair.convert("10.77.1.100");
+    pair.run("s1", "systemctl start shop || true; ! pgrep --ns 1 --nslist pid postgres && ! systemctl is-active shop && [ ! -e /srv/archive ]");
+
+    pair.inside(
+        "s1",
+        "useradd --create-home paul; echo 'support: paul' >>/etc/aliases; sync /etc/aliases",
+    );
+    assert_eq!(pair.until_client("curl -fs -X POST 10.77.1.100:81"), "2");
+    pair.inside("s1", "sync /var/lib/shop/receipts");
+    pair.cut("s1");
+    pair.until_client("[ \"$(curl -fsm 2 10.77.1.100:81)\" = 2 ]");
+    pair.until_client(SERVES);
+    assert_eq!(host_key("10.77.1.100"), key);
+    pair.inside("s2", "swaks --silent 2 --server localhost --from a@shop.test --to sales@shop.test,support@shop.test --body letter
+        [ $(hostname) = s1 ]; date +%Z | grep CE; grep 1 /proc/sys/net/ipv4/ip_forward");
+    pair.until("s2", &format!("{INSIDE} sh -ec 'grep letter /var/mail/marie; grep letter /var/mail/paul; [ $(wc -l </home/marie/boots) = 2 ]'"));
+    pair.run("s2", "! id marie && [ ! -e /usr/sbin/exim4 ]");
+
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.run("s1", "! pgrep postgres && ! pgrep exim4 && skcli module verify office && skcli module drill office");
+    pair.until_client(SERVES);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn it_is_administered_like_a_server() {
+    let pair = Pair::of_office("", &format!("{ARCHIVE}; cp /mnt/packages/nginx* /root"));
+    pair.convert("10.77.1.100");
+    let boot = || {
+        pair.until(
+            "s1",
+            &format!("{INSIDE} cat /proc/sys/kernel/random/boot_id"),
+        )
+    };
+    let first_boot = boot();
+
+    pair.inside("s1", "systemctl kill --signal KILL archive");
+    pair.until_client(SERVES);
+    pair.inside("s1", "dpkg -i /root/nginx-common_* /root/nginx_*");
+    pair.until_client("curl -fs 10.77.1.100");
+    pair.inside(
+        "s1",
+        "chmod -x /usr/sbin/nginx; systemctl kill --signal KILL nginx",
+    );
+    pair.wait_reported("s1", "nginx.service does not run");
+    pair.inside("s1", "chmod +x /usr/sbin/nginx");
+    pair.wait_healthy();
+    assert_eq!(boot(), first_boot);
+
+    pair.inside("s1", "systemd-run --on-active=1 systemctl reboot");
+    pair.until(
+        "s1",
+        &format!("{INSIDE} grep -v {first_boot} /proc/sys/kernel/random/boot_id"),
+    );
+    pair.until_client(SERVES);
+    pair.inside("s1", "systemd-run --on-active=1 systemctl poweroff");
+    pair.wait_reported("s1", "powered off");
+    pair.run(
+        "s1",
+        "skcli module failures office | grep ': 0;'; skcli module restart office --wait 60",
+    );
+    pair.wait_healthy();
+
+    pair.inside("s1", STUBBORN);
+    pair.wait_healthy();
+    pair.inside(
+        "s1",
+        "systemctl stop stubborn; systemctl is-failed stubborn",
+    );
+    pair.wait_healthy();
+    pair.run("s1", "skcli module switchover office --wait 60");
+    pair.run(
+        "s1",
+        "systemctl start sidekick-system-office; ! pgrep systemd-nspawn && ! pgrep nginx",
+    );
+    pair.wait_healthy();
+    pair.inside(
+        "s2",
+        "! systemctl is-active stubborn && journalctl -b -1 | grep 'Stopped nginx'",
+    );
+    pair.until_client(&format!("{SERVES} && curl -fs 10.77.1.100"));
+    pair.wait_healthy();
+    pair.run("s2", "skcli unprotect office --yes");
+    pair.until_client(SERVES);
+    pair.cut("s2");
+    pair.power_on("s2");
+    pair.until_client(SERVES);
+    pair.fails(
+        "s1",
+        &format!("{PROTECT} --address 10.77.1.100 --yes"),
+        "may be stale",
+    );
+    pair.until("s2", &format!("{PROTECT} --address 10.77.1.100 --yes"));
+    pair.wait_healthy();
+    pair.cut("s2");
+    pair.until_client(SERVES);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn it_never_runs_twice() {
+    let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));
+    pair.convert("10.77.1.100");
+    // Without its daemon, the primary loses its lease.
+    pair.run("s1", "pkill -STOP -x sknode");
+    pair.until("s2", &format!("{INSIDE} true"));
+    pair.run("s1", "! pgrep -f 'http[.]server -d' || grep -x 'frozen 1' /sys/fs/cgroup/system.slice/sidekick-system-office.service/cgroup.events");
+    pair.run("s1", "pkill -CONT -x sknode || true");
+    pair.until_client(SERVES);
+    pair.wait_healthy();
+    pair.run("s1", "! pgrep -f 'http[.]server -d'");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_service_that_fails_inside_undoes_the_conversion() {
+    let picky = "printf '[Service]\\nExecStart=sh -c \"[ ! -e /etc/sidekick-boot ] && exec sleep 1d; echo inside >/srv/archive/note; echo inside >/etc/note; exit 1\"\\n' \
+        >/etc/systemd/system/picky.service; systemctl start picky";
+    let pair = Pair::of_office("", &format!("{ARCHIVE}; {picky}"));
+    let command = format!("{PROTECT} --address 10.77.1.100 --yes");
+    pair.fails(
+        "s1",
+        &format!("{command} --without absent"),
+        "there is no unit",
+    );
+    pair.run(
+        "s1",
+        &format!(
+            "systemd-run --unit=attempt --property=StandardError=file:/root/refusal {command}"
+        ),
+    );
+    pair.until("s1", &format!("{INSIDE} test -e /etc/note"));
+    pair.until("s1", "grep 'picky.service is' /root/refusal");
+    pair.until_client(SERVES_PLAIN);
+    pair.run("s1", "systemctl is-active picky; grep inside /etc/note /srv/archive/note -c | grep -c :1 | grep -x 2; [ ! -e /etc/sidekick-boot ]");
+
+    pair.run("s1", &format!("{command} --without picky"));
+    pair.wait_healthy();
+    pair.until_client(SERVES);
+    pair.run("s1", "systemctl is-active picky");
+}
+
+/// Cuts the power of s1 as soon as `condition` holds there.
+fn a_crash_leaves_one_server(condition: &str) {
+    let pair = Pair::of_office("", ARCHIVE);
+    // The signal stops the conversion at that point, however long the cut takes.
+    pair.run(
+        "s1",
+        &format!(
+            "systemd-run --unit=attempt {PROTECT} --address 10.77.1.100 --yes
+        until {condition}; do sleep 0.01; done; pkill -STOP -x sknode"
+        ),
+    );
+    pair.cut("s1");
+    pair.power_on("s1");
+    pair.until("s1", "! skcli status | grep -i 'protect.*office'");
+    pair.until_client(&format!("{SERVES} || {SERVES_PLAIN}"));
+    pair.until("s1", "[ $(pgrep -fc 'http[.]server -d') = 1 ]");
+    pair.until(
+        "s1",
+        &format!("{PROTECT} --address 10.77.1.100 --yes || skcli module state office | grep PRIM"),
+    );
+    pair.wait_healthy();
+    pair.until_client(&format!("{SERVES} && ! {SERVES_PLAIN}"));
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_crash_during_the_copy() {
+    a_crash_leaves_one_server("[ -e /sidekick-systems/office/files/etc ]");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_crash_after_the_stop() {
+    a_crash_leaves_one_server("! systemctl --quiet is-active archive");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_crash_after_the_rename() {
+    a_crash_leaves_one_server("[ ! -e /srv/archive ]");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_crash_during_the_first_boot() {
+    a_crash_leaves_one_server("pgrep -x systemd-nspawn");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn it_keeps_the_address_of_its_host() {
+    let pair = Pair::of_office("", ARCHIVE);
+    let command = format!("{PROTECT} --address 10.77.1.1 --yes");
+    pair.fails("s1", &command, "ip address add NEW/24 dev lan1");
+    pair.run("s1", "ip address add 10.77.1.11/24 dev lan1");
+    pair.fails("s1", &command, "skcli cluster set s1 --address 10.77.1.11");
+    pair.run("s1", "skcli cluster set s1 --address 10.77.1.11; sed -i s,10.77.1.1/,10.77.1.11/, /etc/network/interfaces.d/lans");
+    pair.wait_healthy();
+    pair.convert("10.77.1.1");
+    pair.until_client(SERVES_PLAIN);
+    pair.cut("s1");
+    pair.until("s2", &format!("{INSIDE} true"));
+    pair.until_client(SERVES_PLAIN);
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.until_client(SERVES_PLAIN);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn two_servers_protect_each_other() {
+    let pair = Pair::of_office("", ARCHIVE);
+    pair.run(
+        "s2",
+        &ARCHIVE.replace("kept", "other").replace("520M", "1M"),
+    );
+    pair.convert("10.77.1.100");
+    pair.run(
+        "s2",
+        &format!(
+            "{} --address 10.77.1.101 --yes",
+            PROTECT.replace("office", "branch")
+        ),
+    );
+    pair.wait_healthy();
+    let reaches_branch = format!("{INSIDE} curl -fsm 2 10.77.1.101:8081/page | grep -x other");
+    pair.until("s1", &reaches_branch);
+    pair.cut("s1");
+    pair.until("s2", &reaches_branch);
+    pair.until_client(&format!(
+        "{SERVES} && curl -fsm 2 10.77.1.101:8081/page | grep -x other"
+    ));
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_second_disk_follows() {
+    let pair = Pair::prepared(Image::Whole, [OF_HOST; 2]);
+    for server in ["s1", "s2"] {
+        pair.mount_disk(server, "/srv");
+    }
+    pair.run("s1", &ARCHIVE.replace("520M", "1M"));
+    pair.form_cluster();
+    pair.convert("10.77.1.100");
+    pair.inside("s1", "echo later >/srv/archive/new; sync /srv/archive/new");
+    pair.cut("s1");
+    pair.until_client(&format!(
+        "{SERVES} && curl -fs 10.77.1.100:8081/new | grep later"
+    ));
+    pair.run(
+        "s2",
+        "grep later /srv/sidekick-systems/office/files/archive/new",
+    );
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn docker_runs_inside() {
+    let start = |name, port| {
+        format!("docker run --detach --restart always --name {name} --publish {port}:80 --volume {name}:/www web httpd -f -h /www
+        docker exec {name} sh -c 'echo {name} >/www/page; mv /motto /renamed; sync /www/page /www /'")
+    };
+    let image = "mkdir -p /tmp/image/bin; cp /bin/busybox /tmp/image/bin; chroot /tmp/image /bin/busybox --install -s /bin; echo text >/tmp/image/motto
+        tar -cC /tmp/image . | docker import - web";
+    let pair = Pair::of_office(
+        "docker.io docker-cli iptables busybox-static",
+        &format!("{image}\n{}", start("early", 8001)),
+    );
+    pair.convert("10.77.1.100");
+    pair.inside("s1", &start("late", 8002));
+    pair.wait_healthy();
+    pair.run("s1", "skcli module verify office");
+    pair.cut("s1");
+    pair.until_client("curl -fsm 2 10.77.1.100:8001/page | grep early && curl -fsm 2 10.77.1.100:8002/page | grep late");
+    pair.inside("s2", "docker info | grep 'Storage Driver: overlay'; for name in early late; do docker exec $name sh -ec 'grep text /renamed; [ ! -e /motto ]'; done");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn in_the_console() {
+    needs::programs(&["node", "chromium"]);
+    let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));
+    pair.browse("protect-server.js");
+    pair.until_client(SERVES);
+}
