@@ -7,7 +7,7 @@ PATH=/usr/sbin:/usr/bin:/sbin:/bin
 disconnect() {
     for side in ingress egress; do
         for each in "$priority" $((priority + 1)); do
-            tc filter delete dev "$lan" $side priority "$each" 2>/dev/null || true
+            tc filter delete dev "$lan" "$side" priority "$each" 2>/dev/null || true
         done
     done
     ip link delete "$link" 2>/dev/null || true
@@ -34,7 +34,6 @@ connect() {
     # IPv6 would have the same link-local address on both sides.
     ip link set "$link" addrgenmode none 2>/dev/null || true
     ip -netns "$space" link set "$interface" addrgenmode none 2>/dev/null || true
-    ip link set "$link" up
     ip -netns "$space" link set lo up
     ip -netns "$space" address add "$address/$prefix_length" broadcast + dev "$interface"
     ip -netns "$space" link set "$interface" up
@@ -43,17 +42,33 @@ connect() {
     # A primary responds to ARP for the system, and only while it has its lease.
     if [ -e "$permit" ]; then
         filter_arp "$lan" ingress u16 1 0xffff at 6 match u32 "$address_word" 0xffffffff at 24 classid 1:1
+        systemd-run --quiet --collect --unit "$space-link-$$" /bin/sh "$0" follow
+    else
+        ip link set "$link" up
     fi
     # Frames that leave the host may come from another system on it.
     for side in ingress egress; do
-        filter_arp "$lan" $side u32 0 0 action mirred egress mirror dev "$link" continue
-        filter_ip "$lan" $side ip dst "$address" action mirred egress redirect dev "$link"
+        filter_arp "$lan" "$side" u32 0 0 action mirred egress mirror dev "$link" continue
+        filter_ip "$lan" "$side" ip dst "$address" action mirred egress redirect dev "$link"
     done
     for group in "$broadcast" 255.255.255.255 224.0.0.0/4; do
         filter_ip "$lan" ingress ip dst "$group" action mirred egress mirror dev "$link" continue
     done
 }
 
+# The link is up only while the host renews the address. The kernel removes that even if the daemon hangs.
+follow() {
+    state=down
+    ip -oneline monitor address link | while read -r event; do
+        case $event in
+        Deleted*" $link"[@:]*) kill $$ ;;
+        Deleted*" inet $address/"*) state=down && ip link set "$link" down ;;
+        *" inet $address/"*) [ $state = up ] || { state=up && ip link set "$link" up; } ;;
+        esac
+    done
+}
+
+[ "$1" != follow ] || { follow; exit; }
 # While a system of a module is off, the services of its host must not respond at its address.
 if [ "$1" = stop ]; then
     [ -e "$permit" ] || disconnect

@@ -171,17 +171,20 @@ fn it_is_administered_like_a_server() {
 
 #[test]
 #[ignore = "needs a lab"]
-fn it_never_runs_twice() {
+fn a_hung_daemon_leaves_its_system_without_a_network() {
     let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));
     pair.convert("10.77.1.100");
-    // Without its daemon, the primary loses its lease.
-    pair.run("s1", "pkill -STOP -x sknode");
+    let link = "ip -netns sidekick-system-office link show lan1";
+    pair.run(
+        "s1",
+        &format!("{link} | grep LOWER_UP; pkill -STOP -x sknode"),
+    );
     pair.until("s2", &format!("{INSIDE} true"));
-    pair.run("s1", "! pgrep -f 'http[.]server -d' || grep -x 'frozen 1' /sys/fs/cgroup/system.slice/sidekick-system-office.service/cgroup.events");
-    pair.run("s1", "pkill -CONT -x sknode || true");
+    pair.run("s1", &format!("{link} | grep NO-CARRIER"));
     pair.until_client(SERVES);
+    pair.run("s1", "pkill -CONT -x sknode");
     pair.wait_healthy();
-    pair.run("s1", "! pgrep -f 'http[.]server -d'");
+    pair.run("s1", "! pgrep -f 'http[.]server -d' && ! pgrep -x ip");
 }
 
 #[test]
