@@ -99,6 +99,7 @@ impl Guests {
 
     fn boot_machines(
         topology: Topology,
+        is_whole: bool,
         kernel: Kernel,
         has_selinux: bool,
         witness: Option<Nspawn>,
@@ -108,7 +109,7 @@ impl Guests {
         room::Room::free(&labs)?.admit(topology.members.len())?;
         Guests::boot(
             topology,
-            Platform::Qemu(Qemu::new(kernel, has_selinux)?),
+            Platform::Qemu(Qemu::new(is_whole, kernel, has_selinux)?),
             witness.map(Platform::Nspawn),
         )
     }

@@ -10,6 +10,9 @@
 #   verify_secondary   after each fault: the application does not run
 
 address=10.77.1.100
+# A function that exits with this status is called again.
+# shellcheck disable=SC2034 # for the other scripts
+again=75
 
 prepare_witness() { :; }
 

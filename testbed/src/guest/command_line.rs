@@ -33,7 +33,7 @@ pub struct GuestOptions {
     /// Boot with SELinux enforcing instead of AppArmor
     #[arg(long)]
     selinux: bool,
-    /// The system that containers boot [default: 13]
+    /// The system that containers boot; QEMU knows only `whole` [default: 13]
     #[arg(long, value_enum)]
     image: Option<super::Image>,
     /// The lease profile of the guests [default: wide under emulation]
@@ -45,10 +45,16 @@ pub struct GuestOptions {
 }
 
 impl GuestOptions {
+    fn is_whole(self) -> bool {
+        matches!(self.image, Some(super::Image::Whole))
+    }
+
     /// Refuses an option that this platform would ignore.
     pub(crate) fn check(self, on: Platform) -> anyhow::Result<()> {
         ensure!(
-            self.image.is_none() || on == Platform::Nspawn,
+            self.image.is_none()
+                || on == Platform::Nspawn
+                || on == Platform::Qemu && self.is_whole(),
             "--image is for containers: use --on nspawn"
         );
         ensure!(
@@ -190,6 +196,10 @@ fn play(options: &RunOptions) -> anyhow::Result<ExitCode> {
             Platform::Qemu,
             GuestOptions {
                 selinux,
+                image: chosen
+                    .iter()
+                    .find_map(Scenario::image)
+                    .or(options.guests.image),
                 // These scenarios neither reconfigure the witness nor inject faults into it.
                 has_container_witness: chosen.iter().all(Scenario::changes_system)
                     && super::missing_for_containers().is_none(),
@@ -236,6 +246,7 @@ pub(crate) fn up(
     let (lab, guests) = if is_qemu {
         Guests::boot_machines(
             topology,
+            options.is_whole(),
             options.kernel.unwrap_or_default(),
             options.selinux,
             options

@@ -32,15 +32,19 @@ pub(super) struct Qemu {
     /// Otherwise the kernel uses AppArmor.
     #[serde(default)]
     has_selinux: bool,
+    /// The switch accepts only the MAC address of each card, as some hypervisors do.
+    #[serde(default)]
+    drops_foreign_frames: bool,
 }
 
 impl Qemu {
-    pub(super) fn new(kernel: Kernel, has_selinux: bool) -> anyhow::Result<Qemu> {
+    pub(super) fn new(is_whole: bool, kernel: Kernel, has_selinux: bool) -> anyhow::Result<Qemu> {
         Ok(Qemu {
-            disks: image::cached("root")?,
+            disks: image::cached(if is_whole { "root-whole" } else { "root" })?,
             kernel: image::cached(kernel.part())?,
             has_kvm: has_kvm(),
             has_selinux,
+            drops_foreign_frames: is_whole,
         })
     }
 }
@@ -64,6 +68,21 @@ impl Hardware for Qemu {
                     .in_switch("ip")?
                     .args(["link", "set", &port, "master", &bridge, "up"]),
             )?;
+            if self.drops_foreign_frames {
+                let bridge = || guest.lab.in_switch("bridge");
+                succeed(bridge()?.args([
+                    "link", "set", "dev", &port, "learning", "off", "locked", "on",
+                ]))?;
+                succeed(bridge()?.args([
+                    "fdb",
+                    "add",
+                    &mac_address(guest, lan),
+                    "dev",
+                    &port,
+                    "master",
+                    "static",
+                ]))?;
+            }
         }
         Ok(())
     }
@@ -153,14 +172,17 @@ fn add_devices(guest: Guest<'_>, kernel: &Path, qemu: &mut Command) {
         ));
     }
     for lan in LANS {
-        let (port, host) = (lab::port(guest.name(), lan), guest.member.host);
+        let (port, mac) = (lab::port(guest.name(), lan), mac_address(guest, lan));
         qemu.arg("-netdev").arg(format!(
             "tap,id=lan{lan},ifname={port},script=no,downscript=no"
         ));
-        qemu.arg("-device").arg(format!(
-            "virtio-net-pci,netdev=lan{lan},romfile=,mac=02:5d:00:00:{lan:02x}:{host:02x}"
-        ));
+        qemu.arg("-device")
+            .arg(format!("virtio-net-pci,netdev=lan{lan},romfile=,mac={mac}"));
     }
+}
+
+fn mac_address(guest: Guest<'_>, lan: usize) -> String {
+    format!("02:5d:00:00:{lan:02x}:{:02x}", guest.member.host)
 }
 
 /// The pid of its QEMU inside the switch, while it has power.

@@ -52,6 +52,10 @@ impl Scenario {
         self.name.starts_with("selinux_")
     }
 
+    pub(super) fn image(&self) -> Option<super::Image> {
+        (self.name == "whole_server").then_some(super::Image::Whole)
+    }
+
     pub(super) fn named(name: &str) -> anyhow::Result<Scenario> {
         let found = ALL.iter().find(|scenario| scenario.name == name);
         found

@@ -6,11 +6,14 @@ use super::mirror::Mirror;
 use super::{Guests, boot, image, kernel, power, provision, until};
 use crate::cluster::package::Mode;
 use crate::scenario::machine::COUNTER;
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use std::fs;
 
 /// So many new reports show that the virtual machine runs.
 const REPORTS: usize = 20;
+/// As `again` in `common.sh`.
+const CALL_AGAIN: u8 = 75;
+const CALLS_MAX: usize = 15;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Workload {
@@ -162,11 +165,15 @@ impl System {
                 "testbed/guest/systems/{name}.sh"
             ))?)?)
         };
-        let (status, output) = guest.exec(&format!(
+        let script = format!(
             "{}{}set -exo pipefail; {function}",
             read("common")?,
             read(self.name)?
-        ))?;
+        );
+        let mut calls = std::iter::repeat_with(|| guest.exec(&script)).take(CALLS_MAX);
+        let last = calls.find(|result| !matches!(result, Ok((CALL_AGAIN, _))));
+        let (status, output) =
+            last.with_context(|| format!("{function} does not end on {}", guest.name()))??;
         ensure!(
             status == 0,
             "{function} failed on {}:\n{}",

@@ -105,6 +105,8 @@ mod guests {
         release_systems_firewalld "firewalld"
         release_systems_libvirt "libvirt"
         release_systems_ufw "ufw"
+        release_systems_whole_server "whole_server"
+        release_systems_whole_server_on_linux_6_12 "--kernel=13 whole_server"
     }
 }
 

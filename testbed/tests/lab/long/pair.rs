@@ -12,8 +12,8 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(90);
 const REST_MAX: Duration = Duration::from_secs(3);
 /// As if Sidekick and another package had been installed first.
 const FURTHER_ACCOUNTS: &str = "useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin sidekick-console; adduser --system --group other";
-/// A container cannot create a block device, so the host mounts one in the namespace `$1`, at `$2`.
-const MOUNT_DISK: &str = r#"image=$(mktemp); truncate -s 400M $image; mkfs.ext4 -q -m 0 $image
+/// A container cannot create a block device, so the host mounts one in the namespace `$1`, at `$2`. It has `$3` MiB.
+const MOUNT_DISK: &str = r#"image=$(mktemp); truncate -s $3M $image; mkfs.ext4 -q -m 0 $image
 device=$(losetup --find --show $image); rm $image; trap 'losetup -d $device' EXIT
 process=$(find /proc/[0-9]*/ns/mnt -lname "*${1//[^0-9]}*" -print -quit 2>/dev/null | cut -d/ -f3)
 nsenter -t $process -m -p sh -ec "mknod $device b $(stat -c '%Hr %Lr' $device); mount $device $2""#;
@@ -162,11 +162,18 @@ impl Pair {
         );
     }
 
-    /// Mounts an empty disk of 400 MiB, which lasts until the server reboots.
-    pub(crate) fn mount_disk(&self, server: &str, point: &str) {
+    /// Mounts an empty disk, which lasts until the server reboots.
+    pub(crate) fn mount_disk(&self, server: &str, point: &str, size_mib: u32) {
         let namespace = self.run(server, "readlink /proc/1/ns/mnt");
         let mounted = Command::new("bash")
-            .args(["-ec", MOUNT_DISK, "-", &namespace, point])
+            .args([
+                "-ec",
+                MOUNT_DISK,
+                "-",
+                &namespace,
+                point,
+                &size_mib.to_string(),
+            ])
             .status();
         assert!(mounted.unwrap().success());
     }

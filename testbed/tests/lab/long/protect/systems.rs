@@ -1,5 +1,7 @@
 //! `skcli protect --whole-server`, with a standby that has none of the applications.
 
+mod cost;
+
 use testbed::guest::Image;
 use testbed::lab::CLIENT;
 use testbed::wait;
@@ -92,6 +94,41 @@ fn everything_works_after_a_power_cut() {
     pair.wait_healthy();
     pair.run("s1", "! pgrep postgres && ! pgrep exim4 && skcli module verify office && skcli module drill office");
     pair.until_client(SERVES);
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn release_applications_on_one_server_work_after_a_power_cut() {
+    let packages = format!(
+        "{OF_HOST} postgresql mariadb-server openssh-server git nftables openvpn kamailio kamailio-mysql-modules sipsak \
+        zabbix-server-pgsql zabbix-frontend-php zabbix-sender libapache2-mod-php php-pgsql jq"
+    );
+    let pair = Pair::prepared(Image::Whole, [&packages, OF_HOST]);
+    for server in ["s1", "s2"] {
+        pair.mount_disk(server, "/srv", 2000);
+    }
+    let suite = include_str!("suite.sh");
+    pair.run("s1", &format!("cat >/root/suite <<'SUITE'\n{suite}SUITE"));
+    pair.run(
+        "s1",
+        "AT=10.77.1.1; . /root/suite; setup; store old; verify old",
+    );
+    pair.form_cluster();
+    pair.convert("10.77.1.100");
+    let within = |commands| {
+        format!("{INSIDE} bash -eo pipefail -c 'AT=10.77.1.100; . /root/suite; {commands}'")
+    };
+    pair.run(
+        "s1",
+        &within("verify old; store new; verify new; rm -f ~git/cron; sync /root"),
+    );
+    pair.cut("s1");
+    pair.until("s2", &within("verify old; verify new"));
+    pair.until("s2", &within("[ -e ~git/cron ]"));
+    pair.run(
+        "s2",
+        "[ -e /srv/sidekick-systems/office/files/database/PG_VERSION ] && ! command -v psql",
+    );
 }
 
 #[test]
@@ -315,7 +352,7 @@ fn two_servers_protect_each_other() {
 fn a_second_disk_follows() {
     let pair = Pair::prepared(Image::Whole, [OF_HOST; 2]);
     for server in ["s1", "s2"] {
-        pair.mount_disk(server, "/srv");
+        pair.mount_disk(server, "/srv", 400);
     }
     pair.run("s1", &ARCHIVE.replace("520M", "1M"));
     pair.form_cluster();

@@ -32,7 +32,7 @@ fn database_on_small_disks() -> Pair {
             server,
             &format!("systemctl stop postgresql@17-main; cp -a {DATA_DISK} /root/data"),
         );
-        pair.mount_disk(server, DATA_DISK);
+        pair.mount_disk(server, DATA_DISK, 400);
         pair.run(server, &format!("cp -a /root/data/. {DATA_DISK}; rm -r /root/data; systemctl start postgresql@17-main"));
     }
     pair.run(
