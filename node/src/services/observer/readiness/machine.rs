@@ -174,7 +174,8 @@ fn read_files(
         survey
             .used_locales
             .extend(super::system::catalog_words(root.as_fd()));
-        if !content.links.is_empty() {
+        // The links of a whole server refer to its own root directory.
+        if !content.links.is_empty() && module::System::mount_point(directory.as_ref()).is_none() {
             let mounts = mountinfo::read("self").ok()?;
             let links = content
                 .links
