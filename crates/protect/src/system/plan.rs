@@ -11,7 +11,7 @@ use super::conversion::{Conversion, STATE, Stage};
 use super::files::{Entry, Files, Mounts, Uses};
 use super::network::Lan;
 use super::runtime::{self, CheckSystemHost};
-use super::units::{Census, Place};
+use super::units::{Census, Place, is_scope_of_service, is_tracked};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
 use crate::{Error, Result, tree};
@@ -63,6 +63,8 @@ pub struct Layout {
     pub is_converted: bool,
     /// The services that move into the system.
     pub services: Vec<String>,
+    /// The services that run both inside and on the host, apart from those of systemd.
+    pub shared_services: Vec<String>,
     /// The services that run on the host alone.
     pub host_services: Vec<String>,
     /// The directories that are renamed, with their sizes in bytes.
@@ -132,7 +134,7 @@ impl PlanSystem {
             let services = server
                 .census
                 .at(place)
-                .filter(|unit| unit.get("SubState") == "running" && unit.is_service());
+                .filter(|unit| unit.is_service() && is_notable(unit));
             Vec::from_iter(services.map(|unit| unit.id().trim_end_matches(".service").to_owned()))
         };
         Ok(Layout {
@@ -140,6 +142,7 @@ impl PlanSystem {
             host_address: lan.host.filter(|_| lan.is_configured),
             is_converted: false,
             services: running(Place::System),
+            shared_services: running(Place::Both),
             host_services: running(Place::Host),
             moves: files
                 .moves
@@ -167,12 +170,21 @@ impl PlanSystem {
             host_address: None,
             is_converted: true,
             services: Vec::new(),
+            shared_services: Vec::new(),
             host_services: Vec::new(),
             moves: Vec::new(),
             risks: Vec::new(),
             needs,
         })
     }
+}
+
+/// Whether the plan names a service. A script of System V may leave its daemon outside its unit.
+fn is_notable(unit: &Unit) -> bool {
+    let is_script = unit.is_active() && unit.get("SourcePath").contains("/init.d/");
+    (unit.get("SubState") == "running" || is_script)
+        && is_tracked(unit)
+        && !unit.stem().starts_with("dbus")
 }
 
 fn in_the_way(directory: &Path) -> Error {
@@ -222,17 +234,10 @@ fn require_no_other_module(root: &Path) -> Result<()> {
 
 /// Whether `process` stops with the conversion, and starts again inside.
 pub(super) fn is_moving(process: &Process, census: &Census) -> bool {
-    let is_of_engine = || {
-        let groups = process.control_groups();
-        process.unit.is_empty()
-            && ["/docker-", "/libpod-"]
-                .iter()
-                .any(|scope| groups.contains(scope))
-    };
-    census
-        .find(&process.unit)
-        .is_some_and(|(_, place)| *place == Place::System)
-        || is_of_engine()
+    match census.find(&process.unit) {
+        Some((_, place)) => *place == Place::System,
+        None => process.unit.is_empty() && is_scope_of_service(&process.control_groups()),
+    }
 }
 
 impl Server {

@@ -35,6 +35,9 @@ const OF_BOTH: &str = "apt-daily* apt-listchanges auth-rpcgss-module dbus dbus-b
     iptables logrotate man-db netfilter-persistent nfs-blkmap nfs-idmapd nfs-utils nftables nscd nslcd packagekit polkit rpc-* rpcbind rsyslog \
     ssh sshd sshd-* sssd* syslog syslog-ng systemd-* ufw unattended-upgrades user user-runtime-dir";
 
+/// The services of PAM through which a daemon or a job changes its user.
+const SESSIONS_OF_SERVICES: [&str; 6] = ["cron", "crond", "runuser", "runuser-l", "su", "su-l"];
+
 /// Where a unit runs after the conversion.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Place {
@@ -176,6 +179,23 @@ fn is_listed(unit: &Unit, list: &str) -> bool {
 /// Whether a file system of this type is on another machine.
 pub(super) fn is_share(kind: &str) -> bool {
     ["nfs", "nfs4", "cifs", "smb3", "ceph"].contains(&kind) || kind.starts_with("fuse.")
+}
+
+/// Whether a service has put a process with these control groups into a scope: a container, or a session that `su` has opened. Within a
+/// login, `su` opens none.
+pub(super) fn is_scope_of_service(groups: &str) -> bool {
+    let mut scopes = groups
+        .split(['/', '\n'])
+        .filter_map(|group| group.strip_suffix(".scope")?.split_once('-'));
+    scopes.any(|scope| match scope {
+        ("docker" | "libpod", _) => true,
+        ("session", id) => {
+            let session =
+                fs::read_to_string(format!("/run/systemd/sessions/{id}")).unwrap_or_default();
+            SESSIONS_OF_SERVICES.contains(&Unit::parse(&session).get("SERVICE"))
+        }
+        _ => false,
+    })
 }
 
 /// Whether `unit` manages the services of a user who has them started at boot.

@@ -20,3 +20,21 @@ echo kept >/srv/archive/page
 fallocate --length 520M /srv/archive/tape
 printf '[Service]\nExecStart=python3 -m http.server -d /srv/archive 8081\n' >/etc/systemd/system/archive.service
 systemctl start archive
+
+# A vendor's script, whose daemon leaves its unit for a session, and a link that only the system resolves correctly.
+install /dev/stdin /etc/init.d/vendor <<'SCRIPT'
+#!/bin/sh
+### BEGIN INIT INFO
+# Provides: vendor
+# Default-Start: 2 3 4 5
+# Default-Stop: 0 1 6
+### END INIT INFO
+[ "$1" != start ] || su - marie -c 'nohup python3 -m http.server 8082 >/dev/null 2>&1 &'
+[ "$1" != stop ] || pkill -u marie python3
+exit 0
+SCRIPT
+echo sold >~marie/page
+ln -s ~marie/page /opt/page
+update-rc.d vendor defaults
+systemctl daemon-reload
+systemctl start vendor

@@ -134,6 +134,10 @@ fn plan(layout: &Layout, module: &str, address: Ipv4Addr, [here, there]: [&str; 
     let directories = layout.needs.room.iter();
     let lists = [
         ("services", joined(&layout.services)),
+        (
+            "run inside and on the host",
+            joined(&layout.shared_services),
+        ),
         ("stay with the host", joined(&layout.host_services)),
         ("address", format!("{address} on {}", layout.interface)),
         (
