@@ -225,6 +225,10 @@ fn start_command(socket: &Path) -> String {
         .to_str()
         .and_then(|path| path.strip_suffix("/run/sidekick/control.sock"));
     match root {
+        Some("") if Path::new("/etc/sidekick-boot").exists() => {
+            "repeat the command on a host, because no daemon runs inside a protected system"
+                .to_owned()
+        }
         Some("") => "systemctl start sidekick".to_owned(),
         Some(root) => module::shell_words(&["sknode", "--root", root]),
         None => "sknode".to_owned(),
