@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 const GRACE: Duration = Duration::from_secs(60);
 /// A service is restarted when all its ports that have responded are silent for this long.
 const HANG: Duration = Duration::from_secs(180);
+/// From this port on, numbers are usually chosen at random.
+const RANDOM_PORTS: u16 = 32768;
 const REPAIR_PAUSE_MIN: Duration = Duration::from_secs(5);
 const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -50,6 +52,8 @@ pub(super) struct History {
     may_be_stopped: bool,
     /// Of the last start that was seen; empty if the next one is not an administrator's.
     invocation: String,
+    /// When that start was first seen.
+    started_at: Duration,
     ports: BTreeSet<u16>,
     /// Since when it has not been as expected.
     wrong_since: Option<Duration>,
@@ -157,13 +161,19 @@ impl History {
         }
         // After an administrator's restart or reload, the service may have other ports.
         let before = std::mem::replace(&mut self.invocation, seen.invocation.clone());
+        if before != seen.invocation {
+            self.started_at = now;
+        }
         if !before.is_empty() && before != seen.invocation {
             expected.clear();
         } else if !seen.ports.is_empty() && before == seen.invocation {
             expected.retain(|port| !self.ports.contains(port) || seen.ports.contains(port));
         }
         self.ports.clone_from(&seen.ports);
-        expected.extend(&seen.ports);
+        // A port that opens later may belong to one call or transfer.
+        if now - self.started_at < GRACE {
+            expected.extend(seen.ports.range(..RANDOM_PORTS));
+        }
         let closed = Vec::from_iter(expected.difference(&seen.ports).copied());
         if !closed.is_empty() {
             return (

@@ -43,6 +43,8 @@ struct Link {
     #[serde(default)]
     ifname: String,
     #[serde(default)]
+    flags: Vec<String>,
+    #[serde(default)]
     addr_info: Vec<Address>,
 }
 
@@ -68,6 +70,14 @@ struct Route {
 fn ip<T: DeserializeOwned>(arguments: &[&str]) -> Result<T> {
     let output = Program::new("ip", &["-json", "-4"]).args(arguments).run()?;
     serde_json::from_str(&output).at("read the output of", "ip")
+}
+
+/// Whether an interface that is up and has a carrier has `address`.
+pub(super) fn is_connected(address: Ipv4Addr) -> Result<bool> {
+    Ok(ip::<Vec<Link>>(&["address"])?.iter().any(|link| {
+        link.flags.iter().any(|flag| flag == "LOWER_UP")
+            && link.addr_info.iter().any(|own| own.local == address)
+    }))
 }
 
 impl Lan {

@@ -11,7 +11,7 @@ use store::StateFile;
 
 use super::health::{self, History, Problem, Record, Seen, State};
 use super::runtime::{self, Life};
-use super::{System, units};
+use super::{System, network, units};
 use crate::compose::observation::StackState;
 use crate::compose::verdict::Verdict;
 use crate::error::{Context as _, Error, Result};
@@ -128,8 +128,11 @@ impl ObserveSystem {
             Ok(units) => units,
             Err((why, is_hung)) => return Ok(self.judge_silence(why, is_hung, now)),
         };
-        self.memory.unresponsive_since = None;
         runtime::join_network(&self.system.module)?;
+        if !network::is_connected(self.system.settings.address)? {
+            return Ok(self.judge_disconnection(now));
+        }
+        self.memory.unresponsive_since = None;
         let all = processes::within(&self.system.unit());
         let address = IpAddr::from(self.system.settings.address);
         let open = processes::listeners(&all)
@@ -227,6 +230,22 @@ impl ObserveSystem {
                 self.may_repair,
             ),
             true => Verdict::Broken(Error::new(why, next)),
+        }
+    }
+
+    /// An administrator may be working on its network, so the restart that repairs it waits.
+    fn judge_disconnection(&mut self, now: Duration) -> Verdict {
+        let since = *self.memory.unresponsive_since.get_or_insert(now);
+        let module::System {
+            interface, address, ..
+        } = &self.system.settings;
+        let error = Error::new(
+            format!("{interface} is down inside, or has lost the address {address}"),
+            format!("skcli module restart {}", self.system.module),
+        );
+        match now - since >= UNRESPONSIVE_MAX {
+            true => Verdict::Failed(error, self.may_repair),
+            false => Verdict::Broken(error),
         }
     }
 

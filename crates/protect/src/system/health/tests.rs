@@ -155,6 +155,15 @@ fn a_port_that_does_not_come_back_is_reported_until_a_restart() {
 }
 
 #[test]
+fn random_and_late_ports_are_not_expected_after_a_failover() {
+    let mut watch = Watch::new();
+    watch.web(0, active("a", &[80, 62708]));
+    watch.web(10, active("a", &[80, 443, 62708]));
+    watch.web(100, active("a", &[80, 443, 10002, 62708]));
+    assert_eq!(watch.record["web"], [80, 443].into());
+}
+
+#[test]
 fn a_reload_may_move_a_port_but_not_close_the_last_one() {
     let mut watch = Watch::new();
     watch.web(0, active("a", &[80]));

@@ -73,6 +73,7 @@ fn everything_works_after_a_power_cut() {
     let key = host_key("10.77.1.1");
     pair.until_client("curl -fs -X POST 10.77.1.1:8080");
     pair.convert("10.77.1.100");
+    pair.run("s1", "! pgrep --ns 1 --nslist pid -u marie python3");
     pair.run("s1", "systemctl start shop || true; ! pgrep --ns 1 --nslist pid postgres && ! systemctl is-active shop && [ ! -e /srv/archive ]");
 
     pair.inside(
@@ -84,6 +85,7 @@ fn everything_works_after_a_power_cut() {
     pair.cut("s1");
     pair.until_client("[ \"$(curl -fsm 2 10.77.1.100:81)\" = 2 ]");
     pair.until_client(SERVES);
+    pair.until_client("curl -fsm 2 10.77.1.100:8082/page | grep -x sold");
     assert_eq!(host_key("10.77.1.100"), key);
     pair.inside("s2", "swaks --silent 2 --server localhost --from a@shop.test --to sales@shop.test,support@shop.test --body letter
         [ $(hostname) = s1 ]; date +%Z | grep CE; grep 1 /proc/sys/net/ipv4/ip_forward");
@@ -155,6 +157,18 @@ fn it_is_administered_like_a_server() {
     pair.wait_reported("s1", "nginx.service does not run");
     pair.inside("s1", "chmod +x /usr/sbin/nginx");
     pair.wait_healthy();
+    for (fault, repair) in [
+        ("link set lan1 down", "link set lan1 up"),
+        (
+            "address flush dev lan1",
+            "address add 10.77.1.100/24 dev lan1",
+        ),
+    ] {
+        pair.inside("s1", &format!("ip {fault}"));
+        pair.wait_reported("s1", "has lost the address");
+        pair.inside("s1", &format!("ip {repair}"));
+        pair.wait_healthy();
+    }
     assert_eq!(boot(), first_boot);
 
     pair.inside("s1", "systemd-run --on-active=1 systemctl reboot");
