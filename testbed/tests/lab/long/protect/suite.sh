@@ -41,7 +41,7 @@ git_as() { GIT_SSH_COMMAND="ssh -i /root/$1.ssh -o BatchMode=yes -o StrictHostKe
 # Reaches the lab's client through the tunnel, from a network that has no other route to it.
 connect_laptop() { # NAME
     unshare --net bash -ec "ip link add laptop type veth peer office netns 1; ip address add 10.9.0.2/30 dev laptop; ip link set laptop up
-        nsenter -nt 1 sh -c 'ip address add 10.9.0.1/30 dev office; ip link set office up'; ip route add $AT via 10.9.0.1
+        nsenter --net --target 1 sh -c 'ip address add 10.9.0.1/30 dev office; ip link set office up'; ip route add $AT via 10.9.0.1
         openvpn --client --dev tun --remote $AT --nobind --ca /etc/openvpn/certificate --cert /root/$1.crt --key /root/$1.key >/dev/null &
         trap 'kill %1; ip link delete laptop' EXIT
         for _ in {1..40}; do ping -qc 1 -W 1 10.77.1.200 2>&1 && exit; sleep 0.5; done; false"

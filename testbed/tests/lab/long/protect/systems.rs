@@ -103,7 +103,7 @@ fn everything_works_after_a_power_cut() {
 fn release_applications_on_one_server_work_after_a_power_cut() {
     let packages = format!(
         "{OF_HOST} postgresql mariadb-server openssh-server git nftables openvpn kamailio kamailio-mysql-modules sipsak \
-        zabbix-server-pgsql zabbix-frontend-php zabbix-sender libapache2-mod-php php-pgsql jq"
+        zabbix-server-pgsql zabbix-frontend-php zabbix-sender apache2 libapache2-mod-php php-pgsql jq"
     );
     let pair = Pair::prepared(Image::Whole, [&packages, OF_HOST]);
     for server in ["s1", "s2"] {
