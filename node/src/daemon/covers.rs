@@ -42,6 +42,12 @@ pub fn fence(paths: &Paths) -> anyhow::Result<()> {
 /// A daemon runs, or a module could not be uncovered. The others are.
 pub fn uncover(paths: &Paths) -> anyhow::Result<()> {
     for (module, units) in protect::guard::blocked(paths.root()) {
+        if let Some(successor) = module.strip_prefix("former-") {
+            eprintln!(
+                "sidekick: the units that module {successor} has replaced stay blocked, because their data is stale"
+            );
+            continue;
+        }
         let files = Vec::from_iter(units.iter().map(|it| {
             protect::guard::drop_in(paths.root(), it)
                 .display()
