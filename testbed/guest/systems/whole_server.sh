@@ -23,6 +23,8 @@ prepare() {
     sed -i s,/dev/vdb,/dev/data/srv, /etc/fstab
     systemctl daemon-reload
     mount /srv
+    # With all drivers, an initial RAM disk takes ten minutes under emulation.
+    printf '%s\n' MODULES=list COMPRESSLEVEL=1 >/etc/initramfs-tools/conf.d/small
     # The scenario compares the copies there.
     ln -s sidekick-systems/ledger /srv/ledger
 }
