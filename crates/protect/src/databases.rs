@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,11 +29,13 @@ pub(crate) struct Database {
     places: &'static [&'static str],
     /// For `<tcp>`.
     pub(crate) protocol: &'static str,
+    /// What a client sends to get a response without a login. It is empty if the server speaks first.
+    request: &'static [u8],
     /// It syncs each commit, so `cache="writebehind"` loses none.
     pub(crate) syncs: bool,
 }
 
-const KNOWN: [Database; 4] = [
+pub(crate) const KNOWN: [Database; 4] = [
     Database {
         units: ["postgresql"; 2],
         programs: &["postgres", "postmaster"],
@@ -43,6 +45,8 @@ const KNOWN: [Database; 4] = [
             "var/lib/pgsql/*/data",
         ],
         protocol: "postgresql",
+        // GSSENCRequest
+        request: b"\0\0\0\x08\x04\xd2\x16\x30",
         syncs: true,
     },
     Database {
@@ -50,6 +54,7 @@ const KNOWN: [Database; 4] = [
         programs: &["mariadbd", "mysqld"],
         places: &["var/lib/mysql", "var/lib/mariadb"],
         protocol: "mysql",
+        request: b"",
         syncs: true,
     },
     Database {
@@ -57,6 +62,7 @@ const KNOWN: [Database; 4] = [
         programs: &["redis-server", "valkey-server"],
         places: &["var/lib/redis"],
         protocol: "redis",
+        request: b"PING\r\n",
         syncs: false,
     },
     Database {
@@ -64,9 +70,24 @@ const KNOWN: [Database; 4] = [
         programs: &[],
         places: &["var/lib/firebird/*/data", "var/lib/firebird/data"],
         protocol: "firebird",
+        // op_disconnect
+        request: b"\0\0\0\x06",
         syncs: false,
     },
 ];
+
+impl Database {
+    /// Whether it neither responds at `address` nor closes the connection.
+    pub(crate) fn is_silent(&self, address: SocketAddr) -> bool {
+        let exchange = || {
+            let mut stream = TcpStream::connect_timeout(&address, QUERY_TIMEOUT)?;
+            stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
+            stream.write_all(self.request)?;
+            stream.read(&mut [0; 1024])
+        };
+        exchange().is_err_and(|error| crate::profile::is_timeout(&error))
+    }
+}
 
 pub(crate) fn of(process: &Process) -> Option<&'static Database> {
     KNOWN

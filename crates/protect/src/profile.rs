@@ -87,12 +87,14 @@ pub(crate) fn probe_protocol(address: SocketAddr) -> Option<&'static str> {
 
 /// Whether a server neither responds at `address` nor closes the connection.
 pub(crate) fn is_silent(address: SocketAddr) -> bool {
-    response(address, "OPTIONS *").is_err_and(|error| {
-        matches!(
-            error.kind(),
-            io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock
-        )
-    })
+    response(address, "OPTIONS *").is_err_and(|error| is_timeout(&error))
+}
+
+pub(crate) fn is_timeout(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock
+    )
 }
 
 fn response(address: SocketAddr, request: &str) -> io::Result<Vec<u8>> {

@@ -14,6 +14,7 @@ use super::runtime::{self, Life};
 use super::{System, network, units};
 use crate::compose::observation::StackState;
 use crate::compose::verdict::Verdict;
+use crate::databases::Database;
 use crate::error::{Context as _, Error, Result};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
@@ -249,17 +250,24 @@ impl ObserveSystem {
         }
     }
 
-    /// Sends a request to each port that is due. Databases count such connections as attacks.
+    /// Sends a request to each port that is due.
     fn probe(&mut self, all: &[Process], now: Duration) {
-        let open = processes::listeners(
-            all.iter()
-                .filter(|process| databases::of(process).is_none()),
-        );
-        let open = BTreeMap::from_iter(
-            open.into_iter()
+        let mut open = BTreeMap::new();
+        // A database may share its socket with another process, and comes last so that it gets its own request.
+        for database in [None].into_iter().chain(databases::KNOWN.iter().map(Some)) {
+            let protocol = |known: Option<&Database>| known.map(|known| known.protocol);
+            let own = all
+                .iter()
+                .filter(|process| protocol(databases::of(process)) == protocol(database));
+            for (bound, _) in processes::listeners(own)
+                .into_iter()
                 .filter(|(_, is_tcp)| *is_tcp)
-                .map(|(bound, _)| (bound.port(), listeners::reachable(bound))),
-        );
+            {
+                open.insert(bound.port(), (listeners::reachable(bound), database));
+            }
+        }
+        // MySQL blocks any other address from which logins are abandoned.
+        open.retain(|_, (address, database)| database.is_none() || address.ip().is_loopback());
         let probes = &mut self.memory.probes;
         probes.retain(|port, probe| open.contains_key(port) || probe.has_responded);
         open.keys()
@@ -270,17 +278,21 @@ impl ObserveSystem {
                 let is_due = probe.count == 0
                     || now - probe.at >= PROBE_INTERVAL
                         && (probe.has_responded || probe.count < FIRST_PROBES_MAX);
-                let Some(address) = open.get(port).filter(|_| is_due) else {
+                let Some(&(address, database)) = open.get(port).filter(|_| is_due) else {
                     continue;
                 };
                 scope.spawn(move || {
                     (probe.count, probe.at) = (probe.count.saturating_add(1), now);
-                    match probe.has_responded {
-                        true => {
-                            probe.silent_since = profile::is_silent(*address)
-                                .then(|| probe.silent_since.unwrap_or(now))
-                        }
-                        false => probe.has_responded = profile::probe_protocol(*address).is_some(),
+                    let is_silent = || match database {
+                        Some(database) => database.is_silent(address),
+                        None => profile::is_silent(address),
+                    };
+                    if probe.has_responded {
+                        probe.silent_since = is_silent().then(|| probe.silent_since.unwrap_or(now));
+                    } else if database.is_some() {
+                        probe.has_responded = !is_silent();
+                    } else {
+                        probe.has_responded = profile::probe_protocol(address).is_some();
                     }
                 });
             }

@@ -2,6 +2,8 @@
 
 mod cost;
 
+use std::time::Duration;
+
 use testbed::guest::Image;
 use testbed::lab::CLIENT;
 use testbed::wait;
@@ -236,6 +238,25 @@ fn a_hung_daemon_leaves_its_system_without_a_network() {
     pair.run("s1", "pkill -CONT -x sknode");
     pair.wait_healthy();
     pair.run("s1", "! pgrep -f 'http[.]server -d' && ! pgrep -x ip");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn hung_databases_are_reported() {
+    let pair = Pair::of_office("postgresql mariadb-server redis-server", "");
+    pair.convert("10.77.1.100");
+    pair.run("s1", "pkill -STOP -x 'postgres|mariadbd|redis-server'");
+    // A port is probed every 30 s, and may be silent for a minute.
+    std::thread::sleep(Duration::from_secs(60));
+    for port in [3306, 5432, 6379] {
+        pair.wait_reported("s1", &format!("does not respond on port {port}"));
+    }
+    pair.run("s1", "pkill -CONT -x 'postgres|mariadbd|redis-server'");
+    pair.wait_healthy();
+    pair.inside(
+        "s1",
+        "! grep -ri -e 'startup packet' -e attack /var/log/postgresql /var/log/redis",
+    );
 }
 
 #[test]
