@@ -330,7 +330,7 @@ kinds! {
         en "{module} may not find its data after a failover: {names}"
         fr "{module} risque de ne pas retrouver ses données après une bascule : {names:en}"
     DataInMemory "data_in_memory" Warning, disproves Data:
-        each module, after 60 s, next "{command}    # on {member}; then: skcli module match {module}"
+        each module, after 60 s, next "{command}    # on {member}{then}"
         en "a failover of {module} loses the changes that are only in memory: {detail}"
         fr "une bascule de {module} perd les modifications qui ne sont qu'en mémoire : {detail:en}"
     MountInside "mount_inside" Warning, disproves Data:

@@ -252,11 +252,28 @@ impl<'a> Assessment<'a> {
             other.and_then(|it| Some((it.result.as_ref()?.detail.as_str(), it.next.as_str())));
         let (details, commands): (Vec<_>, Vec<_>) = redis.into_iter().chain(other).unzip();
         if !details.is_empty() {
-            let (detail, command) = (details.join("; "), commands.join("; "));
+            let (detail, command, module) = (
+                details.join("; "),
+                commands.join("; "),
+                self.record.name.as_str(),
+            );
+            let (command, then) = match service
+                .containers
+                .as_ref()
+                .is_some_and(|probes| probes.is_system)
+            {
+                true => (
+                    module::shell_words(&[
+                        "skcli", "module", "exec", module, "--", "sh", "-c", &command,
+                    ]),
+                    String::new(),
+                ),
+                false => (command, format!("; then: skcli module match {module}")),
+            };
             self.raise(
                 Kind::DataInMemory,
                 Some(primary),
-                &[("detail", &detail), ("command", &command)],
+                &[("detail", &detail), ("command", &command), ("then", &then)],
             );
         }
     }
