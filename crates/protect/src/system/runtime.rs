@@ -398,7 +398,7 @@ impl System {
         rustix::fs::syncfs(File::open("/etc").at("open", "/etc")?).at("sync", "/etc")
     }
 
-    /// systemd-nspawn exits with 133 when its system reboots.
+    /// systemd-nspawn exits with 133 when its system reboots. `KillSignal` reaches only a system that has not begun to boot, or does not stop.
     fn unit_text(&self) -> String {
         let (module, script) = (&self.module, start_script_of(&self.module));
         let script = script.display();
@@ -412,11 +412,12 @@ StartLimitIntervalSec=0
 [Service]
 Type=notify
 ExecStart=/bin/sh {script} start
+ExecStop=/bin/sh {script} shut_down
 ExecStopPost=/bin/sh {script} stop
 SyslogIdentifier={module}
 SuccessExitStatus=133
 RestartForceExitStatus=133
-KillMode=mixed
+KillSignal=SIGKILL
 TimeoutStopSec=280
 Delegate=yes
 TasksMax=infinity

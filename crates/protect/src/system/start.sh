@@ -68,7 +68,18 @@ follow() {
     done
 }
 
-[ "$1" != follow ] || { follow; exit; }
+# Signal 37 halts systemd. It is repeated, because the first process ignores it early in the boot.
+shut_down() {
+    tenths=0
+    while [ -n "${MAINPID:-}" ] && children=$(cat "/proc/$MAINPID/task/$MAINPID/children" 2>/dev/null); do
+        # shellcheck disable=SC2086 # a list of numbers
+        [ $((tenths % 10)) != 0 ] || kill -37 $children 2>/dev/null || true
+        tenths=$((tenths + 1))
+        sleep 0.1
+    done
+}
+
+case $1 in follow | shut_down) "$1"; exit ;; esac
 # While a system of a module is off, the services of its host must not respond at its address.
 if [ "$1" = stop ]; then
     [ -e "$permit" ] || disconnect

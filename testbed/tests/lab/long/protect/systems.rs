@@ -206,7 +206,7 @@ fn it_is_administered_like_a_server() {
     );
     pair.until_client(&format!("{SERVES} && curl -fs 10.77.1.100"));
     pair.wait_healthy();
-    pair.run("s2", "skcli unprotect office --yes");
+    pair.run("s2", "skcli unprotect office --yes; for _ in 1 2 3; do timeout 30 systemctl restart sidekick-system-office; done");
     pair.until_client(SERVES);
     pair.cut("s2");
     pair.power_on("s2");
@@ -244,7 +244,10 @@ fn a_hung_daemon_leaves_its_system_without_a_network() {
 #[ignore = "needs a lab"]
 fn hung_databases_are_reported() {
     let pair = Pair::of_office("postgresql mariadb-server redis-server", "");
-    pair.convert("10.77.1.100");
+    pair.run("s1", &format!("{PROTECT} --address 10.77.1.100 --yes"));
+    pair.wait_reported("s1", "Redis has no append-only file");
+    pair.run("s1", "sed -n 's/^ *next: //p' /tmp/status | sh");
+    pair.wait_healthy();
     pair.run("s1", "pkill -STOP -x 'postgres|mariadbd|redis-server'");
     // A port is probed every 30 s, and may be silent for a minute.
     std::thread::sleep(Duration::from_secs(60));

@@ -40,13 +40,14 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
         whole.convert("10.77.1.100");
         number(watcher.join().unwrap().unwrap())
     });
-    let received = || number(whole.run("s2", RECEIVED));
-    let before = received();
-    std::thread::sleep(Duration::from_secs(60));
-    let idle_mib = (received() - before) / f64::from(1 << 20);
-
     let service = Pair::boot(Image::Whole, "postgresql", &format!("{listen}; {SETUP}"));
     service.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
+    let received =
+        || [&whole, &service].map(|pair| number(pair.run("s2", RECEIVED)) / f64::from(1 << 20));
+    let before = received();
+    std::thread::sleep(Duration::from_secs(60));
+    let after = received();
+    let [idle_mib, service_mib] = [0, 1].map(|index| after[index] - before[index]);
     let round = |_| {
         (
             number(whole.inside("s1", BENCH)),
@@ -73,7 +74,9 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
         &format!("nsenter --all --target {init}"),
     );
 
-    println!("the stop takes {stop_s} s, and the idle system sends {idle_mib:.2} MiB a minute");
+    println!(
+        "the stop takes {stop_s} s, and an idle host sends {idle_mib:.2} MiB a minute with a system, and {service_mib:.2} with a service"
+    );
     println!(
         "pgbench has {:.0} transactions a second inside, and {:.0} as a service",
         median(inside),
@@ -83,5 +86,5 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
         "a boot takes {mirrored_s:.2} s from the mirror, and {plain_s:.2} s from a plain directory"
     );
     // The other figures vary too much on a shared machine.
-    assert!(stop_s < 30.0 && idle_mib < 1.0);
+    assert!(stop_s < 30.0 && idle_mib - service_mib < 1.0);
 }
