@@ -23,7 +23,7 @@ fn regression_a_file_that_is_open_for_a_moment_is_reported_and_added() {
     site.shell("s1", "mkdir -p /srv/{scans/2027,work,spare,other}; echo 1 >page; cp page /srv/other
         echo 'unshare --mount cp page /srv/scans/2027; cp page /srv/work/new; ln /srv/work/new /srv/spare; rm /srv/work/new; cp page /srv/work/a.log; cp page /srv/work; sleep 1; rm /srv/work/page' >settings
         skcli module restart web --wait 30; rm settings");
-    site.shell("s1", "! skcli cluster check >status && grep 'skcli module add web --dir /srv/scans --dir /srv/spare  ' status");
+    site.shell("s1", "! skcli cluster check >status && grep 'skcli module add web --dir /srv/scans --dir /srv/spare  ' status || { cat status; skcli module state web; false; }");
 
     // The finding outlasts the watcher and the run of the application.
     site.shell(
