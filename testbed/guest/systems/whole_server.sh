@@ -25,6 +25,7 @@ prepare() {
     mount /srv
     # With all drivers, an initial RAM disk takes ten minutes under emulation.
     printf '%s\n' MODULES=list COMPRESSLEVEL=1 >/etc/initramfs-tools/conf.d/small
+    find /boot -type f -exec md5sum {} + >/root/boot.md5
     # The scenario compares the copies there.
     ln -s sidekick-systems/ledger /srv/ledger
 }
@@ -43,12 +44,18 @@ install_module() {
 }
 
 maintain() {
-    inside test ! -e /var/cache/upgrade || at_length upgrade skcli module exec ledger -- \
-        sh -ec 'DEBIAN_FRONTEND=noninteractive dpkg -i /var/cache/upgrade/*.deb; rm -r /var/cache/upgrade; sync /var/cache'
+    # shellcheck disable=SC2016 # the shell inside expands it
+    inside test ! -e /var/cache/upgrade || at_length upgrade skcli module exec ledger -- sh -ec 'cd /var/cache/upgrade
+        DEBIAN_FRONTEND=noninteractive apt -c apt.conf --yes --no-download full-upgrade $(cat packages); rm -r "$PWD"; sync /var/cache'
 }
 
 verify_primary() {
     systemctl is-active apparmor
     inside pgrep -x postgres
     [ -z "$(inside dpkg --audit)" ]
+}
+
+# The guests do not boot through GRUB, so a change of the host's files would go unnoticed.
+finish_maintenance() {
+    md5sum --quiet --check /root/boot.md5
 }

@@ -50,6 +50,14 @@ impl Kernel {
             Kernel::Debian13 => "kernel-13",
         }
     }
+
+    /// For a server that differs from its peer.
+    pub(super) fn other(self) -> Kernel {
+        match self {
+            Kernel::Debian12 => Kernel::Debian13,
+            Kernel::Debian11 | Kernel::Debian13 => Kernel::Debian12,
+        }
+    }
 }
 
 /// The system that a container boots.

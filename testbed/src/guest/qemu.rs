@@ -28,6 +28,9 @@ const KERNEL_OPTIONS: &str = "console=ttyS0 quiet panic=1 net.ifnames=0 mitigati
 pub(super) struct Qemu {
     disks: PathBuf,
     kernel: PathBuf,
+    /// If the server s2 has another kernel.
+    #[serde(default)]
+    second_kernel: Option<PathBuf>,
     pub(super) has_kvm: bool,
     /// Otherwise the kernel uses AppArmor.
     #[serde(default)]
@@ -42,6 +45,9 @@ impl Qemu {
         Ok(Qemu {
             disks: image::cached(if is_whole { "root-whole" } else { "root" })?,
             kernel: image::cached(kernel.part())?,
+            second_kernel: is_whole
+                .then(|| image::cached(kernel.other().part()))
+                .transpose()?,
             has_kvm: has_kvm(),
             has_selinux,
             drops_foreign_frames: is_whole,
@@ -108,8 +114,10 @@ impl Hardware for Qemu {
             ]);
         }
         qemu.arg("-pidfile").arg(guest.file("pid"));
-        qemu.arg("-kernel").arg(self.kernel.join("kernel"));
-        qemu.arg("-initrd").arg(self.kernel.join("initrd"));
+        let own = self.second_kernel.as_ref().filter(|_| guest.name() == "s2");
+        let kernel = own.unwrap_or(&self.kernel);
+        qemu.arg("-kernel").arg(kernel.join("kernel"));
+        qemu.arg("-initrd").arg(kernel.join("initrd"));
         let (name, lan1, lan2) = (guest.name(), guest.address(1), guest.address(2));
         let security = if self.has_selinux {
             "security=selinux enforcing=1"
@@ -122,7 +130,7 @@ impl Hardware for Qemu {
         for disk in Disk::both_of(guest) {
             qemu.arg("-drive").arg(disk.power_on()?);
         }
-        add_devices(guest, &self.kernel, &mut qemu);
+        add_devices(guest, kernel, &mut qemu);
         succeed(&mut qemu).map(drop)
     }
 

@@ -14,11 +14,14 @@ const REPORTS: usize = 20;
 /// As `again` in `common.sh`.
 const CALL_AGAIN: u8 = 75;
 const CALLS_MAX: usize = 15;
+const WHOLE_SERVER_POWER_CUTS: u32 = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Workload {
     Database,
     DatabaseAndFarm,
+    /// A database in a system container. Its conversion takes long, so one round has many power cuts.
+    WholeServer,
     /// A virtual machine that counts on its disk, and reports each acknowledged number to the witness.
     Machine,
 }
@@ -144,19 +147,27 @@ impl System {
             .primary
             .run("systemctl kill --kill-who=main -s CONT sidekick")?;
 
-        let roles = recover("the fencing")?;
+        let mut roles = recover("the fencing")?;
+        let (power_cuts, reboots) = match self.workload {
+            Workload::WholeServer => (WHOLE_SERVER_POWER_CUTS, 2),
+            _ => (1, 1),
+        };
         // The engine must remember its container, or no restart policy applies at the boot.
         roles.primary.run("sync -f /")?;
-        roles.primary.suffer(Fault::PowerCut)?;
-        wait_served_by(&[roles.secondary])?;
-        roles.primary.power_on()?;
-        // The daemon starts after the container engine, which can be two minutes into an emulated boot.
-        roles.primary.wait_booted()?;
-        roles.primary.exec("systemctl is-system-running --wait")?;
-
-        let roles = recover("the power cut")?;
-        boot::verify_handover(mirror, roles, Fault::Reboot)?;
-        recover("the reboot").map(drop)
+        for number in 1..=power_cuts {
+            roles.primary.suffer(Fault::PowerCut)?;
+            wait_served_by(&[roles.secondary])?;
+            roles.primary.power_on()?;
+            // The daemon starts after the container engine, which can be two minutes into an emulated boot.
+            roles.primary.wait_booted()?;
+            roles.primary.exec("systemctl is-system-running --wait")?;
+            roles = recover(&format!("power cut {number}"))?;
+        }
+        for _ in 0..reboots {
+            boot::verify_handover(mirror, roles, Fault::Reboot)?;
+            roles = recover("the reboot")?;
+        }
+        Ok(())
     }
 
     fn call(self, guest: Guest<'_>, function: &str) -> anyhow::Result<()> {
