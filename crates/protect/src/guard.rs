@@ -81,6 +81,19 @@ impl Guard {
         Guard::new(&self.root, &name)
     }
 
+    /// The module whose system has replaced the units of this guard, if it can still run on this server.
+    pub fn successor(&self) -> Option<String> {
+        let has_system = |(_, units): &(String, Vec<String>)| {
+            units.iter().any(|unit| crate::system::is_unit(unit))
+        };
+        let mut modules = blocked(&self.root)
+            .into_iter()
+            .filter(has_system)
+            .map(|(module, _)| module)
+            .chain(crate::system::runtime::connected_modules());
+        modules.find(|module| Guard::new(&self.root, module).former().module == self.module)
+    }
+
     /// Keeps the units of an uninstalled module of this name blocked, under another name, because their data is stale.
     pub(crate) fn retire_all_but(&self, units: &[String]) -> Result<()> {
         let former = self.former();

@@ -1,6 +1,6 @@
 //! What the processes of this server run, write and listen on. A process that ends meanwhile has none of these.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
@@ -136,6 +136,16 @@ impl Process {
             .filter(|path| path.is_absolute())
     }
 
+    /// Whether it carries the packets of the TUN or TAP device `interface`.
+    pub(crate) fn has_tunnel(&self, interface: &str) -> bool {
+        self.descriptors().any(|descriptor| {
+            descriptor.target == Path::new("/dev/net/tun")
+                && self
+                    .read(&format!("fdinfo/{}", descriptor.number))
+                    .contains(&format!("iff:\t{interface}\n"))
+        })
+    }
+
     /// The inodes of its sockets.
     fn sockets(&self) -> impl Iterator<Item = u64> {
         self.descriptors()
@@ -219,20 +229,39 @@ pub(crate) fn listeners<'a>(
 pub(crate) fn all_listeners<'a>(
     processes: impl IntoIterator<Item = &'a Process>,
 ) -> BTreeSet<(SocketAddr, bool)> {
-    let inodes = BTreeSet::from_iter(processes.into_iter().flat_map(Process::sockets));
-    let tcp = tcp_sockets(TcpState::Listen).map(|it| (it.inode, it.local_address, true));
+    let held = held_listeners(processes).into_iter();
+    held.map(|(_, address, is_tcp)| (address, is_tcp)).collect()
+}
+
+/// As [`all_listeners`], once for each process that has the socket.
+pub(crate) fn held_listeners<'a>(
+    processes: impl IntoIterator<Item = &'a Process>,
+) -> Vec<(&'a Process, SocketAddr, bool)> {
+    let tcp = tcp_sockets(TcpState::Listen).map(|entry| (entry.inode, (entry.local_address, true)));
     let udp = tables::<UdpNetEntries>("udp")
-        .flat_map(|it| it.0)
-        .filter(|it| it.remote_address.port() == 0)
-        .map(|it| (it.inode, it.local_address, false));
-    let own = tcp.chain(udp).filter(|(inode, ..)| inodes.contains(inode));
-    own.map(|(_, address, is_tcp)| {
-        (
-            SocketAddr::new(address.ip().to_canonical(), address.port()),
-            is_tcp,
-        )
-    })
-    .collect()
+        .flat_map(|table| table.0)
+        .filter(|entry| entry.remote_address.port() == 0)
+        .map(|entry| (entry.inode, (entry.local_address, false)));
+    let by_inode = &BTreeMap::from_iter(tcp.chain(udp));
+    let held = processes.into_iter().flat_map(|process| {
+        process.sockets().filter_map(move |inode| {
+            let (bound, is_tcp) = by_inode.get(&inode)?;
+            let address = SocketAddr::new(bound.ip().to_canonical(), bound.port());
+            Some((process, address, *is_tcp))
+        })
+    });
+    held.collect()
+}
+
+/// The port and the client of each connection that no process has accepted yet. Such a connection has no inode.
+pub(crate) fn unaccepted() -> BTreeSet<(u16, SocketAddr)> {
+    let entries = tables::<TcpNetEntries>("tcp").flat_map(|table| table.0);
+    let waiting = entries.filter(|entry| {
+        entry.inode == 0 && matches!(entry.state, TcpState::Established | TcpState::CloseWait)
+    });
+    waiting
+        .map(|entry| (entry.local_address.port(), entry.remote_address))
+        .collect()
 }
 
 /// The module would wait for a process outside `units` that uses one of its directories, with the application already stopped.
@@ -269,4 +298,17 @@ pub(crate) fn require_unused(
         }
     }
     Ok(())
+}
+
+#[test]
+fn a_connection_is_unaccepted_until_its_server_takes_it() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let client = std::net::TcpStream::connect(address).unwrap();
+    let connection = (address.port(), client.local_addr().unwrap());
+    assert!(unaccepted().contains(&connection));
+    drop(client);
+    assert!(unaccepted().contains(&connection));
+    let _accepted = listener.accept().unwrap();
+    assert!(!unaccepted().contains(&connection));
 }

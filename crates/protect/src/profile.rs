@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::guard::Guard;
 use crate::processes::Process;
+use crate::system::System;
 use crate::systemd::is_among;
 use crate::{Result, databases, processes};
 
@@ -28,6 +29,9 @@ pub struct TakeProfile {
     pub directories: Vec<PathBuf>,
     /// Its first virtual IP.
     pub address: Option<IpAddr>,
+    /// Its system, whose ports are then taken instead.
+    #[serde(default)]
+    pub system: Option<System>,
 }
 
 /// The result of [`TakeProfile`].
@@ -41,6 +45,9 @@ pub struct Profile {
 
 impl TakeProfile {
     pub(crate) fn run(self, root: &Path) -> Result<Profile> {
+        if let Some(system) = &self.system {
+            return system.profile();
+        }
         let (units, mut own) = (Guard::new(root, &self.module).units(), processes::all());
         own.retain(|it| is_among(&it.unit, &units));
         // A database opens its files as its clients need them.

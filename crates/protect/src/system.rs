@@ -1,12 +1,16 @@
 //! A whole server as a system container. `docs/internals/systems.md` explains the design.
 
+mod containers;
 pub mod conversion;
 mod files;
+mod firewall;
 mod health;
 mod network;
 pub mod observation;
 pub mod plan;
+mod ports;
 pub mod runtime;
+mod sessions;
 mod units;
 
 use std::path::{Path, PathBuf};
@@ -15,6 +19,8 @@ use serde::{Deserialize, Serialize};
 
 /// In each replicated directory, this one has the files that the system sees.
 const FILES: &str = "files";
+/// Precedes the name of the module in those of its unit and its network namespace.
+const PREFIX: &str = "sidekick-system-";
 
 /// The system that a task is about.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,7 +60,12 @@ impl System {
 }
 
 fn unit_of(module: &str) -> String {
-    format!("sidekick-system-{module}.service")
+    format!("{PREFIX}{module}.service")
+}
+
+/// Whether this unit of a host runs a system.
+pub(crate) fn is_unit(name: &str) -> bool {
+    name.starts_with(PREFIX)
 }
 
 /// Where the absolute `path` of a system is, if `top` is its root directory.

@@ -46,7 +46,7 @@ install_module() {
 maintain() {
     # shellcheck disable=SC2016 # the shell inside expands it
     inside test ! -e /var/cache/upgrade || at_length upgrade skcli module exec ledger -- sh -ec 'cd /var/cache/upgrade
-        DEBIAN_FRONTEND=noninteractive apt -c apt.conf --yes --no-download full-upgrade $(cat packages); rm -r "$PWD"; sync /var/cache'
+        DEBIAN_FRONTEND=noninteractive apt -c apt.conf --yes --no-download --no-install-recommends full-upgrade $(cat packages); rm -r "$PWD"; sync /var/cache'
 }
 
 verify_primary() {

@@ -15,7 +15,7 @@ const EXIT_CODES_OF_STOP: [i64; 2] = [137, 143];
 pub(crate) struct Container {
     pub(super) json: Value,
     /// A command has stopped it, or is stopping it.
-    pub(super) is_stopped_on_request: bool,
+    pub(crate) is_stopped_on_request: bool,
     /// Docker has started since it exited. A Docker that restarts stops all containers, and they exit successfully.
     pub(super) has_exited_with_engine: bool,
     /// The network namespace of its main process.
@@ -74,7 +74,7 @@ fn unix_s(value: &Value) -> i64 {
 }
 
 impl Container {
-    pub(super) fn new(json: Value) -> Container {
+    pub(crate) fn new(json: Value) -> Container {
         // Docker does not show this fact, on which `unless-stopped` rests.
         let stored = || stored_by_docker(&json)?["HasBeenManuallyStopped"].as_bool();
         let state = &json["State"];
@@ -131,19 +131,24 @@ impl Container {
     }
 
     /// Whether `compose up` has created it. An image that Compose has built passes the name of the project on to any container.
-    pub(super) fn is_of_compose(&self) -> bool {
+    pub(crate) fn is_of_compose(&self) -> bool {
         !self.label("container-number").is_empty() || !self.label("oneoff").is_empty()
     }
 
     /// Whether `compose run` has created it.
-    pub(super) fn is_one_off(&self) -> bool {
+    pub(crate) fn is_one_off(&self) -> bool {
         let suffix = self.name().rsplit_once("_tmp").map(|it| it.1);
         self.label("oneoff") == "True"
             || self.json["HostConfig"]["AutoRemove"] == true
             || self.label("oneoff").is_empty() && suffix.is_some_and(|it| it.parse::<u16>().is_ok())
     }
 
-    pub(super) fn status(&self) -> &str {
+    /// Whether a command may be waiting for its end.
+    pub(crate) fn is_attached(&self) -> bool {
+        self.json["Config"]["AttachStdout"] == true
+    }
+
+    pub(crate) fn status(&self) -> &str {
         text(&self.json["State"]["Status"])
     }
 
@@ -155,11 +160,11 @@ impl Container {
         )
     }
 
-    pub(super) fn has_exited(&self) -> bool {
+    pub(crate) fn has_exited(&self) -> bool {
         matches!(self.status(), "exited" | "stopped" | "dead")
     }
 
-    pub(super) fn exit_code(&self) -> i64 {
+    pub(crate) fn exit_code(&self) -> i64 {
         self.json["State"]["ExitCode"].as_i64().unwrap_or_default()
     }
 
@@ -187,7 +192,7 @@ impl Container {
     }
 
     /// The restarts by its policy since its last requested start.
-    pub(super) fn restarts(&self) -> u64 {
+    pub(crate) fn restarts(&self) -> u64 {
         self.json["RestartCount"].as_u64().unwrap_or_default()
     }
 
@@ -195,7 +200,7 @@ impl Container {
         unix_s(&self.json["Created"])
     }
 
-    pub(super) fn started_unix_s(&self) -> i64 {
+    pub(crate) fn started_unix_s(&self) -> i64 {
         unix_s(&self.json["State"]["StartedAt"])
     }
 
@@ -220,7 +225,7 @@ impl Container {
         }
     }
 
-    pub(super) fn is_always_restarted(&self) -> bool {
+    pub(crate) fn is_always_restarted(&self) -> bool {
         ["always", "unless-stopped"].contains(&&*self.restart_policy())
     }
 

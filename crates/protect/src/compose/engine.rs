@@ -136,7 +136,7 @@ impl Client {
             .ok()
     }
 
-    pub(super) fn parse(self, output: &str) -> Result<Value> {
+    pub(crate) fn parse(self, output: &str) -> Result<Value> {
         // The message of serde may quote a secret.
         serde_json::from_str(output).map_err(|_| {
             Error::new(

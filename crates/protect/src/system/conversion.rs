@@ -3,23 +3,26 @@
 //! The services of the host are blocked before any file is renamed, and unblocked only after all are back. So they never run twice, and never
 //! without their data.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use program::Program;
 use rustix::process::{Pid, Signal, kill_process};
+use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
-use super::files::{Files, VOLATILE};
-use super::health::Record;
+use super::files::{Files, Mounts, VOLATILE};
+use super::firewall::{self, Duty};
+use super::health::{Record, State};
 use super::network::Lan;
 use super::plan::{Exceptions, Server, is_moving};
 use super::runtime::{self, BOOT_SCRIPT, Life};
 use super::units::{self, Census, Place};
-use super::{System, below, observation};
+use super::{System, below, containers, observation};
 use crate::error::{Context as _, Error, Result};
 use crate::guard::Guard;
 use crate::processes::{self, Process};
@@ -42,6 +45,10 @@ const TERMINATION_GRACE: Duration = Duration::from_secs(10);
 const PROOF_DEADLINE: Duration = Duration::from_secs(180);
 /// A unit that has kept failing for this long has been restarted three times.
 const FAILURE_MAX: Duration = Duration::from_secs(45);
+/// A service that crashes soon after its start must not pass the proof.
+const STABLE_MIN: Duration = Duration::from_secs(5);
+/// After an undo, the services of the host get this time to open their ports.
+const RETURN_DEADLINE: Duration = Duration::from_secs(30);
 const PORTS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -65,6 +72,15 @@ pub(super) struct Conversion {
     stopped: Vec<String>,
     /// The units that must be active inside.
     expected: Vec<String>,
+    /// The containers that must run there, by their names in the record.
+    #[serde(default)]
+    containers: Vec<String>,
+    /// What the firewall must do there.
+    #[serde(default)]
+    firewall: BTreeSet<Duty>,
+    /// The replicated directories at the last `unprotect`.
+    #[serde(default)]
+    pub(super) directories: Vec<PathBuf>,
     /// How the ports must respond there.
     profile: Profile,
     /// A file of the host with this change time or a later one is newer than its copy.
@@ -147,6 +163,24 @@ impl AdoptSystem {
             fs::set_permissions(directory, fs::Permissions::from_mode(0o700))
                 .at("protect", directory)?;
         }
+        // An undo during the first copy only gives the address back, which the settings of the host no longer name. It must rename nothing,
+        // because an earlier attempt may have left copies.
+        let mut conversion = Conversion {
+            stage: Stage::Moving,
+            files: Files {
+                moves: Vec::new(),
+                ..files.clone()
+            },
+            lan,
+            stopped: Vec::new(),
+            expected: Vec::new(),
+            containers: Vec::new(),
+            firewall: firewall::duties(),
+            directories: Vec::new(),
+            profile: Profile::default(),
+            copied_unix_s: 0,
+        };
+        conversion.advance(Stage::Moving)?;
         let earlier = profile(&census);
         // File times lag the clock by a tick. After the sync, each write through a mapping changes one.
         let began_unix_s = now_unix_s() - 1;
@@ -155,18 +189,16 @@ impl AdoptSystem {
         files.forget_modified_since(began_unix_s)?;
 
         let census = Census::take(&self.exceptions.units)?;
+        if let Some((_, Place::System)) = census.find(containers::ENGINE) {
+            conversion.containers = containers::running_here()?;
+        }
         let active = census
             .at(Place::System)
             .filter(|unit| unit.is_active() || unit.state() == "activating");
-        let mut conversion = Conversion {
-            stage: Stage::Moving,
-            stopped: active.map(|unit| unit.id().to_owned()).collect(),
-            expected: census.expected(),
-            profile: profile(&census).common(&earlier),
-            copied_unix_s: 0,
-            files,
-            lan,
-        };
+        conversion.stopped = active.map(|unit| unit.id().to_owned()).collect();
+        conversion.expected = census.expected();
+        conversion.profile = profile(&census).common(&earlier);
+        conversion.files = files;
         conversion.advance(Stage::Moving)?;
         for directory in &system.directories[1..] {
             tree::replace(&directory.join(STATE), b"")?;
@@ -176,17 +208,32 @@ impl AdoptSystem {
             .former()
             .write_drop_ins(&blocked)?;
         stop(&census)?;
-        conversion.files.copy()?;
-        // The last writes of the services may be from this second, and are in the copy.
-        conversion.copied_unix_s = now_unix_s() + 1;
-        conversion.files.move_in()?;
-        system.furnish(&census, &conversion)?;
+        // SSH still runs, and what it received at that address after the copy would be missing in the system.
         if conversion.lan.is_configured {
             conversion.lan.remove(address)?;
         }
+        conversion.copied_unix_s = await_next_second();
+        let mut mounts = conversion.files.copy()?;
+        mounts
+            .binds
+            .retain(|(_, point, _)| !tree::is_below(point, &conversion.files.left));
+        // An undo must not delete what was never copied, even if it is no mount point by then.
+        conversion.files.left.extend(mounts.skipped.clone());
+        conversion.files.move_in()?;
+        system.furnish(&census, &conversion, mounts)?;
         conversion.files.sync()?;
         conversion.advance(Stage::Committed)
     }
+}
+
+/// Returns a second that separates the earlier changes of files from the later ones. It uses the clock of their times.
+fn await_next_second() -> i64 {
+    let second = || clock_gettime(ClockId::RealtimeCoarse).tv_sec;
+    let last = second();
+    while second() == last {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    second()
 }
 
 /// How the ports of the applications and of SSH respond.
@@ -255,7 +302,7 @@ fn send(process: &Process, signal: Signal) {
 
 impl System {
     /// Adds what the copy needs to boot as a container.
-    fn furnish(&self, census: &Census, conversion: &Conversion) -> Result<()> {
+    fn furnish(&self, census: &Census, conversion: &Conversion, mut mounts: Mounts) -> Result<()> {
         let root = self.root();
         for directory in VOLATILE.map(|path| below(&root, path)) {
             fs::create_dir_all(&directory).at("create", &directory)?;
@@ -263,7 +310,18 @@ impl System {
         let temporary = below(&root, "/tmp");
         fs::set_permissions(&temporary, fs::Permissions::from_mode(0o1777))
             .at("create", &temporary)?;
-        let script = runtime::boot_script(&conversion.lan.routes()?, &census.masked());
+        let table = fs::read_to_string("/etc/fstab").unwrap_or_default();
+        let is_in_table = |point: &Path| {
+            table.lines().any(|line| {
+                matches!(Vec::from_iter(line.split_whitespace())[..], [source, place, _, options, ..]
+                    if !source.starts_with('#') && Path::new(place) == point && options.contains("bind"))
+            })
+        };
+        mounts
+            .binds
+            .retain(|(_, point, _)| point.is_dir() && !is_in_table(point));
+        let script =
+            runtime::boot_script(&conversion.lan.routes()?, &mounts.binds, &census.masked());
         tree::replace(&below(&root, BOOT_SCRIPT), script.as_bytes())?;
         // The network manager of the host may have supplied these two.
         if !Path::new("/etc/hostname").exists() {
@@ -278,11 +336,12 @@ impl System {
             tree::remove(&path)?;
             tree::replace(&path, &servers)?;
         }
-        // The health check starts these units, also those that were started manually.
+        // The health check starts these units and containers, also those that were started manually.
         let record = Record::from_iter(
             conversion
                 .expected
                 .iter()
+                .chain(&conversion.containers)
                 .map(|unit| (unit.clone(), Default::default())),
         );
         observation::store(self, &record)
@@ -299,17 +358,34 @@ impl ProveSystem {
             return Ok(());
         };
         let (began, mut sound_at) = (Instant::now(), Instant::now());
+        let mut starts = Vec::new();
         loop {
-            let (lacks, has_failure) = match system.life()? {
-                Life::Running(_) => system
-                    .lacks(&conversion)
-                    .unwrap_or_else(|error| (vec![error.why], false)),
-                Life::Changing => (vec!["it keeps rebooting".to_owned()], false),
-                Life::PoweredOff | Life::Dead => (vec!["it does not boot".to_owned()], true),
+            let lack = |text: &str, has_failure| Finding {
+                lacks: vec![text.to_owned()],
+                has_failure,
+                ..Finding::default()
             };
-            if lacks.is_empty() {
-                return conversion.advance(Stage::Proven);
-            } else if !has_failure {
+            let mut finding = match system.life()? {
+                Life::Running(_) => system
+                    .compare(&conversion)
+                    .unwrap_or_else(|error| lack(&error.why, false)),
+                Life::Changing => lack("it keeps rebooting", false),
+                Life::PoweredOff | Life::Dead => lack("it does not boot", true),
+            };
+            if finding.lacks.is_empty() {
+                let Some((unit, _)) = finding.starts.iter().find(|start| !starts.contains(*start))
+                else {
+                    return conversion.advance(Stage::Proven);
+                };
+                finding.lacks.push(format!("{unit} keeps restarting"));
+                let is_first = starts.is_empty();
+                starts = finding.starts;
+                std::thread::sleep(STABLE_MIN);
+                if is_first {
+                    continue;
+                }
+            }
+            if !finding.has_failure {
                 sound_at = Instant::now();
             }
             if sound_at.elapsed() > FAILURE_MAX || began.elapsed() > PROOF_DEADLINE {
@@ -321,7 +397,7 @@ impl ProveSystem {
                     &journal.to_string_lossy(),
                 ]);
                 return Err(Error::new(
-                    format!("in the container, {}", lacks.join("; ")),
+                    format!("in the container, {}", finding.lacks.join("; ")),
                     format!("{log}    # --without UNIT leaves a unit with the host"),
                 ));
             }
@@ -330,26 +406,70 @@ impl ProveSystem {
     }
 }
 
+/// How a system compares with its former server.
+#[derive(Default)]
+struct Finding {
+    /// What has not come back yet.
+    lacks: Vec<String>,
+    /// Whether that is unlikely to change.
+    has_failure: bool,
+    /// Each expected unit and container, with the number of its automatic restarts.
+    starts: Vec<(String, u64)>,
+}
+
 impl System {
-    /// What has not come back yet, and whether a unit has failed.
-    fn lacks(&self, conversion: &Conversion) -> Result<(Vec<String>, bool)> {
+    /// How its ports respond. The calling thread stays in its network.
+    pub(crate) fn profile(&self) -> Result<Profile> {
+        runtime::join_network(&self.module)?;
+        Ok(Profile::of_ports(
+            &processes::within(&self.unit()),
+            None,
+            PORTS_MAX,
+        ))
+    }
+
+    fn compare(&self, conversion: &Conversion) -> Result<Finding> {
         let systemctl = runtime::enter(&self.module)?.arg("systemctl");
         let arguments = [&["--".to_owned()], &conversion.expected[..]].concat();
-        let mut units = units::show(systemctl, &arguments)?;
-        // A job that has nothing to do in a container is no loss.
-        units.retain(|unit| {
-            !(unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot")
-        });
-        if !units.is_empty() {
-            let has_failure = units
-                .iter()
-                .any(|unit| !["", "success"].contains(&unit.get("Result")));
-            let describe = |unit: &Unit| format!("{} is {}", unit.id(), unit.state());
-            return Ok((units.iter().map(describe).collect(), has_failure));
+        let mut finding = Finding::default();
+        for unit in units::show(systemctl, &arguments)? {
+            finding
+                .starts
+                .push((unit.id().to_owned(), unit.number("NRestarts")));
+            // A job that has nothing to do in a container is no loss.
+            if !(unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot") {
+                finding
+                    .lacks
+                    .push(format!("{} is {}", unit.id(), unit.state()));
+                finding.has_failure |= !["", "success"].contains(&unit.get("Result"));
+            }
         }
-        runtime::join_network(&self.module)?;
-        let now = Profile::of_ports(&processes::within(&self.unit()), None, PORTS_MAX);
-        Ok((conversion.profile.differences(&now), false))
+        if finding.lacks.is_empty() && !conversion.containers.is_empty() {
+            let all = containers::observe(&self.module, conversion.copied_unix_s)?;
+            // One that is gone has finished its job.
+            for (name, seen) in all.into_iter().filter(|(name, seen)| {
+                conversion.containers.contains(name) && seen.state != State::Gone
+            }) {
+                finding
+                    .lacks
+                    .extend((seen.state != State::Active).then(|| format!("{name} does not run")));
+                finding.has_failure |= seen.state == State::Failed;
+                finding.starts.push((name, seen.restarts));
+            }
+        }
+        if finding.lacks.is_empty() {
+            finding.lacks = conversion.profile.differences(&self.profile()?);
+        }
+        if finding.lacks.is_empty() {
+            finding.lacks.extend(
+                conversion
+                    .firewall
+                    .difference(&firewall::duties())
+                    .map(Duty::describe_loss),
+            );
+            finding.has_failure = !finding.lacks.is_empty();
+        }
+        Ok(finding)
     }
 }
 
@@ -362,6 +482,7 @@ impl ReleaseSystem {
         if conversion.stage == Stage::Proven
             || conversion.stage == Stage::Committed && !self.is_undo
         {
+            conversion.directories.clone_from(&system.directories);
             conversion.advance(Stage::Proven)?;
             system.install()?;
             system.set_released(true)?;
@@ -397,10 +518,29 @@ impl ReleaseSystem {
         let failure = systemd
             .start(&Vec::from_iter(failed.map(|unit| unit.id().to_owned())))
             .err();
+        let failure = failure.or(containers::start_here(&conversion.containers).err());
         for directory in system.directories.iter().rev() {
             tree::remove(&directory.join(STATE))?;
         }
-        Ok(failure.map(|error| error.why))
+        Ok(failure
+            .map(|error| error.why)
+            .or_else(|| await_ports(&conversion.profile)))
+    }
+}
+
+/// Names a port that this server does not open again. Only a boot repeats a job of cron, for example.
+fn await_ports(profile: &Profile) -> Option<String> {
+    let began = Instant::now();
+    loop {
+        let open = processes::listeners(&processes::all());
+        let is_closed = |port: &&u16| !open.iter().any(|(bound, _)| bound.port() == **port);
+        let port = profile.ports.keys().find(is_closed)?;
+        if began.elapsed() > RETURN_DEADLINE {
+            return Some(format!(
+                "port {port} is still closed, so its program must be started manually"
+            ));
+        }
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

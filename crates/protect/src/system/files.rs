@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::FILES;
 use super::units::is_share;
-use crate::error::{Context as _, Result};
+use crate::error::{Context as _, Error, Result};
 use crate::paths::is_local_disk;
 use crate::tree;
 
@@ -61,18 +61,22 @@ pub(super) struct Mounts {
     /// Those of file systems that only the host writes to. Their files become part of the volume above.
     merged: Vec<PathBuf>,
     /// Those of all others.
-    skipped: Vec<PathBuf>,
+    pub(super) skipped: Vec<PathBuf>,
     /// Those of the skipped ones that a container engine removes when it stops.
     passing: Vec<PathBuf>,
     /// Those of the skipped ones that have files: shares, and disks that cannot hold a mirror.
     pub(super) foreign: Vec<PathBuf>,
+    /// The source and the mount point of each skipped one that shows a part of another, and whether it is writable.
+    pub(super) binds: Vec<(PathBuf, PathBuf, bool)>,
 }
 
 impl Mounts {
     pub(super) fn of(table: &[Mount]) -> Mounts {
         let mut visible = Vec::from_iter(table.iter().filter(|mount| {
             let is_top = tree::mount_of(&mount.point, table).is_some_and(|top| top.id == mount.id);
-            is_top && !VOLATILE.iter().any(|top| mount.point.starts_with(top))
+            is_top
+                && !is_on_itself(mount, table)
+                && !VOLATILE.iter().any(|top| mount.point.starts_with(top))
         }));
         visible.sort_by_key(|mount| {
             (
@@ -100,6 +104,15 @@ impl Mounts {
                 mounts
                     .foreign
                     .extend(is_share(&mount.kind).then(|| point.clone()));
+                let source = taken
+                    .iter()
+                    .filter(|other| other.device == mount.device)
+                    .find_map(|other| {
+                        Some(other.point.join(mount.root.strip_prefix(&other.root).ok()?))
+                    });
+                mounts
+                    .binds
+                    .extend(source.map(|source| (source, point.clone(), mount.is_writable)));
                 mounts.skipped.push(point);
                 continue;
             } else if is_of_boot || !mount.is_writable {
@@ -115,6 +128,19 @@ impl Mounts {
         mounts.volumes.sort();
         mounts
     }
+}
+
+/// Whether `mount` shows the very directory that it covers, as a container engine's storage does.
+fn is_on_itself(mount: &Mount, table: &[Mount]) -> bool {
+    let outer = mount
+        .point
+        .parent()
+        .and_then(|parent| tree::mount_of(parent, table));
+    outer.is_some_and(|outer| {
+        let inside = mount.point.strip_prefix(&outer.point);
+        outer.device == mount.device
+            && inside.is_ok_and(|inside| outer.root.join(inside) == mount.root)
+    })
 }
 
 /// The files of one server.
@@ -242,9 +268,12 @@ impl Files {
     }
 
     /// Makes the system's files equal to the host's, except those to be renamed. Once they are renamed, this would delete them.
-    pub(super) fn copy(&self) -> Result<()> {
-        let skipped = self.skipped(&Mounts::of(&tree::mounts()?));
+    /// Returns the mounts that it has left out.
+    pub(super) fn copy(&self) -> Result<Mounts> {
+        let mounts = Mounts::of(&tree::mounts()?);
+        let skipped = self.skipped(&mounts);
         for volume in &self.volumes {
+            require_own(&self.directory(volume))?;
             let excluded = skipped.iter().chain(&self.volumes).chain(&self.moves);
             rsync(
                 [volume, &self.inside(volume)],
@@ -252,7 +281,7 @@ impl Files {
                 &["--delete-excluded"],
             )?;
         }
-        self.sync()
+        self.sync().map(|()| mounts)
     }
 
     /// Removes the copies of the files that were modified since `unix_s`. A later write through a mapping may not change their time again.
@@ -282,7 +311,7 @@ impl Files {
 
     /// The reverse of [`Files::move_in`], also after a part of that.
     pub(super) fn move_out(&self) -> Result<()> {
-        for volume in &self.volumes {
+        for volume in self.moves.iter().map(|path| self.volume_of(path)) {
             // Without its disk, nothing would seem to be left to do.
             fs::metadata(self.inside(volume)).at("find", self.inside(volume))?;
         }
@@ -319,17 +348,24 @@ impl Files {
                     && (path.ends_with(module::System::PARENT)
                         || skipped.iter().any(|other| other == path))
             };
-            let mut changed = Vec::new();
+            let (mut changed, mut is_repeated) = (Vec::new(), false);
             tree::walk(volume, is_skipped, |path, metadata: &Metadata| {
-                changed.extend(
-                    (!metadata.is_dir() && metadata.ctime() >= unix_s).then(|| path.to_owned()),
-                );
+                if !metadata.is_dir() && metadata.ctime() >= unix_s {
+                    // An interrupted undo has left files with the times of the system, and perhaps without their content.
+                    let theirs = self.inside(path).symlink_metadata();
+                    match theirs.and_then(|theirs| theirs.modified()).ok()
+                        == metadata.modified().ok()
+                    {
+                        true => is_repeated = true,
+                        false => changed.push(path.to_owned()),
+                    }
+                }
                 Ok(())
             })?;
             rsync(
                 [&self.inside(volume), volume],
                 &rules(volume, skipped.iter().chain(&changed)),
-                &[],
+                if is_repeated { &["--checksum"] } else { &[] },
             )?;
         }
         self.sync()
@@ -341,6 +377,21 @@ impl Files {
             rustix::fs::syncfs(directory).at("sync", volume)
         })
     }
+}
+
+/// The account of a service may own the top of a disk, and could redirect the copy by replacing the directories there.
+fn require_own(directory: &Path) -> Result<()> {
+    for path in directory.ancestors().take(2) {
+        let metadata = tree::open(path, OFlags::DIRECTORY).and_then(|opened| opened.metadata());
+        if metadata.at("open", path)?.uid() != rustix::process::geteuid().as_raw() {
+            let command = module::shell_words(&["ls", "-ld", &path.to_string_lossy()]);
+            return Err(Error::new(
+                format!("{} does not belong to root", path.display()),
+                command,
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn is_shared(path: &Path) -> bool {

@@ -8,11 +8,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// A service gets this time to open its ports, and a port may be silent for as long.
-const GRACE: Duration = Duration::from_secs(60);
+pub(super) const GRACE: Duration = Duration::from_secs(60);
 /// A service is restarted when all its ports that have responded are silent for this long.
 const HANG: Duration = Duration::from_secs(180);
 /// From this port on, numbers are usually chosen at random.
 const RANDOM_PORTS: u16 = 32768;
+/// So many automatic restarts, without a run of [`GRACE`] between them, are a crash loop.
+const LOOP_RESTARTS: u64 = 3;
 const REPAIR_PAUSE_MIN: Duration = Duration::from_secs(5);
 const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -26,20 +28,36 @@ pub(super) enum State {
     #[default]
     Changing,
     Stopped,
+    /// Its process has exited successfully, without a request of systemd.
+    Ended,
     Failed,
     /// It was removed or masked, or a condition keeps it from starting.
     Gone,
 }
 
-/// A unit as it is now.
+/// The processes that have each open port.
+pub(super) type Holders = BTreeMap<u16, BTreeSet<u32>>;
+
+/// A unit or a container as it is now.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
     pub(super) state: State,
     /// Whether it has been active since the boot, even if no look saw that.
     pub(super) has_run: bool,
+    /// It may have done a part of its work, so a failure is not repaired.
+    pub(super) is_job: bool,
+    /// It fails its own health check.
+    pub(super) is_unhealthy: bool,
     /// Different for each start.
     pub(super) invocation: String,
-    pub(super) ports: BTreeSet<u16>,
+    /// How often systemd or Docker has restarted it by itself.
+    pub(super) restarts: u64,
+    /// Different after each reload.
+    pub(super) reload: u64,
+    pub(super) processes: BTreeSet<u32>,
+    pub(super) ports: Holders,
+    /// The ports at which a client has waited for [`GRACE`] to be accepted.
+    pub(super) stalled: BTreeSet<u16>,
     /// For each port that has responded before, how long it has been silent.
     pub(super) silences: BTreeMap<u16, Duration>,
 }
@@ -54,7 +72,13 @@ pub(super) struct History {
     invocation: String,
     /// When that start was first seen.
     started_at: Duration,
-    ports: BTreeSet<u16>,
+    restarts: u64,
+    /// That count when it was last stable.
+    stable_restarts: u64,
+    reload: u64,
+    /// Whether a process has outlasted that start, and so is no part of a script.
+    had_daemon: bool,
+    ports: Holders,
     /// Since when it has not been as expected.
     wrong_since: Option<Duration>,
     repairs: u32,
@@ -67,6 +91,8 @@ pub(super) enum Problem {
     /// It may still come up by itself.
     Starting,
     Down,
+    Looping,
+    Unhealthy,
     Closed(Vec<u16>),
     Silent(Vec<u16>),
 }
@@ -88,11 +114,12 @@ pub(super) fn on_reboot(histories: &mut BTreeMap<String, History>) {
     }
 }
 
-/// `units` has those of `record`, and all that are active or failed.
+/// `units` has those of `record`, and all that are active or failed. `open` has all ports of the system, also those outside any unit.
 pub(super) fn judge(
     record: &mut Record,
     histories: &mut BTreeMap<String, History>,
     units: &BTreeMap<String, Seen>,
+    open: &BTreeSet<u16>,
     may_repair: bool,
     now: Duration,
 ) -> Judgement {
@@ -118,12 +145,12 @@ pub(super) fn judge(
             return false;
         };
         let was_failed = std::mem::replace(&mut history.state, seen.state) == State::Failed;
-        if seen.state == State::Stopped
-            && (was_failed || history.may_be_stopped && !has_new_failure)
-        {
+        let is_stopped = seen.state == State::Stopped
+            && (was_failed || history.may_be_stopped && !has_new_failure);
+        if is_stopped || seen.state == State::Ended && ports.is_empty() {
             return false;
         }
-        let (mut problem, needs_repair) = history.examine(ports, seen, now);
+        let (mut problem, needs_repair) = history.examine(ports, seen, open, now);
         if needs_repair && may_repair && history.take_repair(now) {
             judgement.repairs.push(name.clone());
             // This is the regular start of a unit that the boot does not start.
@@ -146,35 +173,35 @@ impl History {
         &mut self,
         expected: &mut BTreeSet<u16>,
         seen: &Seen,
+        open: &BTreeSet<u16>,
         now: Duration,
     ) -> (Option<Problem>, bool) {
         let is_late = now - *self.wrong_since.get_or_insert(now) >= GRACE;
         match seen.state {
             State::Changing if is_late => return (Some(Problem::Down), false),
             State::Changing => return (Some(Problem::Starting), false),
+            // An administrator may have used a command of the application.
+            State::Ended => return (Some(Problem::Down), false),
             State::Stopped | State::Failed | State::Gone => {
                 self.may_be_stopped = false;
                 self.invocation.clear();
-                return (Some(Problem::Down), true);
+                return (
+                    Some(Problem::Down),
+                    seen.state != State::Failed || !seen.is_job,
+                );
             }
             State::Active => self.may_be_stopped = true,
         }
-        // After an administrator's restart or reload, the service may have other ports.
-        let before = std::mem::replace(&mut self.invocation, seen.invocation.clone());
-        if before != seen.invocation {
-            self.started_at = now;
+        self.learn(expected, seen, now);
+        if seen.restarts >= self.stable_restarts + LOOP_RESTARTS {
+            return (Some(Problem::Looping), false);
         }
-        if !before.is_empty() && before != seen.invocation {
-            expected.clear();
-        } else if !seen.ports.is_empty() && before == seen.invocation {
-            expected.retain(|port| !self.ports.contains(port) || seen.ports.contains(port));
+        // A script leaves its unit active when the daemon exits. An administrator may have stopped that, so it is not restarted.
+        if expected.is_empty() && self.had_daemon && seen.processes.is_empty() {
+            return (Some(Problem::Down), false);
         }
-        self.ports.clone_from(&seen.ports);
-        // A port that opens later may belong to one call or transfer.
-        if now - self.started_at < GRACE {
-            expected.extend(seen.ports.range(..RANDOM_PORTS));
-        }
-        let closed = Vec::from_iter(expected.difference(&seen.ports).copied());
+        let is_closed = |port: &&u16| !open.contains(port) && !seen.ports.contains_key(port);
+        let closed = Vec::from_iter(expected.iter().filter(is_closed).copied());
         if !closed.is_empty() {
             return (
                 Some(if is_late {
@@ -197,10 +224,51 @@ impl History {
                 seen.silences.values().all(|silence| *silence >= HANG),
             );
         }
+        // It may serve one client at a time, whom a restart would interrupt.
+        if !seen.stalled.is_empty() {
+            return (
+                Some(Problem::Silent(Vec::from_iter(seen.stalled.clone()))),
+                false,
+            );
+        }
+        if seen.is_unhealthy {
+            return (Some(Problem::Unhealthy), false);
+        }
         if now - self.repaired_at > REPAIR_PAUSE_MAX {
             self.repairs = 0;
         }
         (None, false)
+    }
+
+    /// Updates what is expected of an active unit. After an administrator's restart or reload, it may have other ports.
+    fn learn(&mut self, expected: &mut BTreeSet<u16>, seen: &Seen, now: Duration) {
+        let before = std::mem::replace(&mut self.invocation, seen.invocation.clone());
+        let is_reloaded = std::mem::replace(&mut self.reload, seen.reload) != seen.reload;
+        let has_crashed = std::mem::replace(&mut self.restarts, seen.restarts) < seen.restarts;
+        let is_new = before != seen.invocation || has_crashed;
+        if is_new {
+            (self.started_at, self.had_daemon) = (now, false);
+        }
+        self.stable_restarts = self.stable_restarts.min(seen.restarts);
+        if is_new && !before.is_empty() && !has_crashed {
+            expected.clear();
+        } else if !is_new && !seen.ports.is_empty() {
+            // A port is lost only if it has closed with its processes.
+            for (port, holders) in &self.ports {
+                let is_given_up = is_reloaded || !holders.is_disjoint(&seen.processes);
+                if is_given_up && !seen.ports.contains_key(port) {
+                    expected.remove(port);
+                }
+            }
+        }
+        self.ports.clone_from(&seen.ports);
+        // A port that opens later may belong to one call or transfer.
+        if now - self.started_at < GRACE {
+            expected.extend(seen.ports.range(..RANDOM_PORTS).map(|(port, _)| port));
+        } else {
+            self.had_daemon |= !seen.processes.is_empty();
+            self.stable_restarts = seen.restarts;
+        }
     }
 
     /// The pauses between restarts grow.

@@ -1,6 +1,6 @@
 //! The LAN of a system's address, as this server sees it.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use module::shell_words;
@@ -80,7 +80,48 @@ pub(super) fn is_connected(address: Ipv4Addr) -> Result<bool> {
     }))
 }
 
+/// An interface with the addresses of both families.
+#[derive(Deserialize)]
+struct AnyLink {
+    ifname: String,
+    addr_info: Vec<AnyAddress>,
+}
+
+#[derive(Deserialize)]
+struct AnyAddress {
+    local: IpAddr,
+    scope: String,
+}
+
+fn any_links() -> Result<Vec<AnyLink>> {
+    let output = Program::new("ip", &["-json", "address"]).run()?;
+    serde_json::from_str(&output).at("read the output of", "ip")
+}
+
+/// The interfaces that have one of `addresses`.
+pub(super) fn interfaces_with(addresses: &[IpAddr]) -> Result<Vec<String>> {
+    let mut links = any_links()?;
+    links.retain(|link| {
+        link.addr_info
+            .iter()
+            .any(|own| addresses.contains(&own.local))
+    });
+    Ok(links.into_iter().map(|link| link.ifname).collect())
+}
+
 impl Lan {
+    /// Those of the interface, apart from `address` and that of the host.
+    pub(super) fn further_addresses(&self, address: Ipv4Addr) -> Result<Vec<String>> {
+        let known = [Some(address), self.host].map(|known| known.map(IpAddr::from));
+        let links = any_links()?
+            .into_iter()
+            .filter(|link| link.ifname == self.interface);
+        let further = links
+            .flat_map(|link| link.addr_info)
+            .filter(|own| own.scope == "global" && !known.contains(&Some(own.local)));
+        Ok(further.map(|own| own.local.to_string()).collect())
+    }
+
     pub(super) fn of(address: Ipv4Addr) -> Result<Lan> {
         Lan::among(&ip::<Vec<Link>>(&["address"])?, address).ok_or_else(|| {
             let why = format!("no interface has an address in the subnet of {address}");
@@ -219,7 +260,7 @@ fn settings_naming(address: Ipv4Addr) -> Vec<PathBuf> {
         .collect()
 }
 
-/// A line about name servers does not count, because the system may become the name server of its host.
+/// A line about name servers does not count, because it gives the host no address.
 fn configures(settings: &str, address: Ipv4Addr) -> bool {
     let lines = settings.lines().filter_map(|line| line.split('#').next());
     let lines = lines.filter(|line| !line.to_lowercase().contains("dns"));

@@ -9,25 +9,20 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
-use super::health::{self, History, Problem, Record, Seen, State};
+use super::health::{self, History, Holders, Problem, Record, Seen, State};
+use super::ports::Ports;
 use super::runtime::{self, Life};
-use super::{System, network, units};
+use super::{System, containers, network, sessions, units};
 use crate::compose::observation::StackState;
 use crate::compose::verdict::Verdict;
-use crate::databases::Database;
 use crate::error::{Context as _, Error, Result};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
-use crate::{databases, listeners, profile};
 
 /// In the replicated directory of the root.
 const RECORD: &str = "units.json";
 /// A boot, a shutdown or an upgrade of systemd explains no response for this long.
 const UNRESPONSIVE_MAX: Duration = Duration::from_secs(180);
-const PROBE_INTERVAL: Duration = Duration::from_secs(30);
-/// A server may listen long before it responds, and some penalize frequent probes.
-const FIRST_PROBES_MAX: u32 = 4;
-const PROBES_MAX: usize = 64;
 
 /// One look at a system that this server serves.
 #[derive(Serialize, Deserialize)]
@@ -48,7 +43,7 @@ pub struct Memory {
     booted_at: Duration,
     unresponsive_since: Option<Duration>,
     histories: BTreeMap<String, History>,
-    probes: BTreeMap<u16, Probe>,
+    ports: Ports,
 }
 
 /// The result of [`ObserveSystem`].
@@ -60,15 +55,6 @@ pub struct Observed {
     pub memory: Memory,
     /// The units that it has restarted.
     pub restarted: Vec<String>,
-}
-
-/// The requests to one TCP port.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Probe {
-    count: u32,
-    at: Duration,
-    has_responded: bool,
-    silent_since: Option<Duration>,
 }
 
 fn record_path(system: &System) -> PathBuf {
@@ -90,7 +76,7 @@ impl ObserveSystem {
                 if std::mem::replace(&mut self.memory.boot, boot) != self.memory.boot {
                     health::on_reboot(&mut self.memory.histories);
                     self.memory.booted_at = now;
-                    (self.memory.unresponsive_since, self.memory.probes) = (None, BTreeMap::new());
+                    (self.memory.unresponsive_since, self.memory.ports) = (None, Ports::default());
                 }
                 self.look_inside(now, &mut ports, &mut restarted)?
             }
@@ -134,54 +120,86 @@ impl ObserveSystem {
             return Ok(self.judge_disconnection(now));
         }
         self.memory.unresponsive_since = None;
-        let all = processes::within(&self.system.unit());
+        let mut all = processes::within(&self.system.unit());
+        sessions::adopt(&runtime::view(&self.system.module)?, &mut all, &units);
+        let mut held = processes::held_listeners(&all);
+        held.retain(|(_, bound, _)| module::is_fixed_port(bound.port()));
         let address = IpAddr::from(self.system.settings.address);
-        let open = processes::listeners(&all)
-            .into_iter()
-            .filter(|(bound, is_tcp)| {
-                *is_tcp && (bound.ip().is_unspecified() || bound.ip() == address)
-            });
+        let public = held.iter().filter(|(_, bound, is_tcp)| {
+            *is_tcp && (bound.ip().is_unspecified() || bound.ip() == address)
+        });
         *ports = Vec::from_iter(BTreeSet::from_iter(
-            open.map(|(bound, _)| SocketAddr::new(address, bound.port())),
+            public.map(|(_, bound, _)| SocketAddr::new(address, bound.port())),
         ));
-        self.probe(&all, now);
-        let seen = BTreeMap::from_iter(
+        self.memory.ports.look(&all, now);
+        let mut seen = BTreeMap::from_iter(
             units
                 .iter()
-                .map(|unit| (unit.id().to_owned(), self.describe(unit, &all, now))),
+                .map(|unit| (unit.id().to_owned(), self.describe(unit, &all, &held))),
         );
+        self.add_containers(&mut seen, &stored, now);
+        for one in seen.values_mut() {
+            self.memory.ports.complete(one, now);
+        }
         let mut record = stored.clone();
         let judgement = health::judge(
             &mut record,
             &mut self.memory.histories,
             &seen,
+            &held.iter().map(|(_, bound, _)| bound.port()).collect(),
             self.may_repair,
             now,
         );
-        if !judgement.repairs.is_empty() {
-            for verb in [&["reset-failed"][..], &["restart", "--no-block"]] {
-                // One that does not start is reported at the next look.
-                let _ = runtime::enter(&self.system.module)?
-                    .arg("systemctl")
-                    .args(verb)
-                    .arg("--")
-                    .args(&judgement.repairs)
-                    .run();
-            }
-            let ports = judgement.repairs.iter().flat_map(|name| &seen[name].ports);
-            ports.for_each(|port| {
-                _ = self
-                    .memory
-                    .probes
-                    .entry(*port)
-                    .and_modify(|probe| probe.silent_since = None)
-            });
+        self.restart(&judgement.repairs)?;
+        for port in judgement
+            .repairs
+            .iter()
+            .flat_map(|name| seen[name].ports.keys())
+        {
+            self.memory.ports.on_restart(*port);
         }
         if record != stored {
             store(&self.system, &record)?;
         }
         *restarted = judgement.repairs;
         Ok(self.verdict(&judgement.problems, record.len()))
+    }
+
+    /// While Docker is expected but cannot tell, its containers are neither forgotten nor restarted.
+    fn add_containers(&self, seen: &mut BTreeMap<String, Seen>, record: &Record, now: Duration) {
+        let Some(engine) = seen.get_mut(containers::ENGINE) else {
+            return;
+        };
+        engine.ports.clear();
+        let booted_unix_s = (chrono::Utc::now() - (now - self.memory.booted_at)).timestamp();
+        let found = (engine.state == State::Active)
+            .then(|| containers::observe(&self.system.module, booted_unix_s));
+        seen.extend(found.and_then(Result::ok).unwrap_or_else(|| {
+            let names = record
+                .keys()
+                .filter(|name| containers::name_of(name).is_some());
+            names.map(|name| (name.clone(), Seen::default())).collect()
+        }));
+    }
+
+    /// One that does not start is reported at the next look.
+    fn restart(&self, names: &[String]) -> Result<()> {
+        let names = names.iter().map(String::as_str);
+        let containers = Vec::from_iter(names.clone().filter_map(containers::name_of));
+        let units = Vec::from_iter(names.filter(|name| containers::name_of(name).is_none()));
+        for (command, names) in [
+            ("systemctl reset-failed --", &units),
+            ("systemctl restart --no-block --", &units),
+            ("systemd-run --collect docker restart --", &containers),
+        ] {
+            if !names.is_empty() {
+                let _ = runtime::enter(&self.system.module)?
+                    .args(command.split(' '))
+                    .args(names)
+                    .run();
+            }
+        }
+        Ok(())
     }
 
     /// The units that are active, failed or recorded. An error says whether systemd hangs.
@@ -205,10 +223,12 @@ impl ObserveSystem {
             "*.path",
             "*.mount",
         ])?;
-        units.retain(units::is_tracked);
+        let root = runtime::view(&self.system.module).map_err(|error| (error.why, false))?;
+        units.retain(|unit| units::is_tracked(unit) || units::is_lingering(&root, unit));
         let others = record
             .keys()
             .map(String::as_str)
+            .filter(|name| containers::name_of(name).is_none())
             .filter(|name| !units.iter().any(|unit| unit.id() == *name));
         let others = Vec::from_iter(["--"].into_iter().chain(others));
         if others.len() > 1 {
@@ -250,77 +270,33 @@ impl ObserveSystem {
         }
     }
 
-    /// Sends a request to each port that is due.
-    fn probe(&mut self, all: &[Process], now: Duration) {
-        let mut open = BTreeMap::new();
-        // A database may share its socket with another process, and comes last so that it gets its own request.
-        for database in [None].into_iter().chain(databases::KNOWN.iter().map(Some)) {
-            let protocol = |known: Option<&Database>| known.map(|known| known.protocol);
-            let own = all
-                .iter()
-                .filter(|process| protocol(databases::of(process)) == protocol(database));
-            for (bound, _) in processes::listeners(own)
-                .into_iter()
-                .filter(|(_, is_tcp)| *is_tcp)
-            {
-                open.insert(bound.port(), (listeners::reachable(bound), database));
-            }
-        }
-        // MySQL blocks any other address from which logins are abandoned.
-        open.retain(|_, (address, database)| database.is_none() || address.ip().is_loopback());
-        let probes = &mut self.memory.probes;
-        probes.retain(|port, probe| open.contains_key(port) || probe.has_responded);
-        open.keys()
-            .take(PROBES_MAX)
-            .for_each(|port| _ = probes.entry(*port).or_default());
-        std::thread::scope(|scope| {
-            for (port, probe) in probes.iter_mut() {
-                let is_due = probe.count == 0
-                    || now - probe.at >= PROBE_INTERVAL
-                        && (probe.has_responded || probe.count < FIRST_PROBES_MAX);
-                let Some(&(address, database)) = open.get(port).filter(|_| is_due) else {
-                    continue;
-                };
-                scope.spawn(move || {
-                    (probe.count, probe.at) = (probe.count.saturating_add(1), now);
-                    let is_silent = || match database {
-                        Some(database) => database.is_silent(address),
-                        None => profile::is_silent(address),
-                    };
-                    if probe.has_responded {
-                        probe.silent_since = is_silent().then(|| probe.silent_since.unwrap_or(now));
-                    } else if database.is_some() {
-                        probe.has_responded = !is_silent();
-                    } else {
-                        probe.has_responded = profile::probe_protocol(address).is_some();
-                    }
-                });
-            }
-        });
-    }
-
-    fn describe(&self, unit: &Unit, all: &[Process], now: Duration) -> Seen {
-        let own = Vec::from_iter(all.iter().filter(|process| process.unit == unit.id()));
-        let listeners = if own.is_empty() {
-            BTreeSet::new()
-        } else {
-            processes::listeners(own)
-        };
-        let ports = BTreeSet::from_iter(listeners.iter().map(|(bound, _)| bound.port()));
-        let probed = self
-            .memory
-            .probes
+    fn describe(
+        &self,
+        unit: &Unit,
+        all: &[Process],
+        held: &[(&Process, SocketAddr, bool)],
+    ) -> Seen {
+        let mut ports = Holders::new();
+        for (process, bound, _) in held
             .iter()
-            .filter(|(port, probe)| probe.has_responded && ports.contains(port));
-        let silences = probed.map(|(port, probe)| (*port, now - probe.silent_since.unwrap_or(now)));
+            .filter(|(process, ..)| process.unit == unit.id())
+        {
+            ports.entry(bound.port()).or_default().insert(process.id);
+        }
+        let own = all.iter().filter(|process| process.unit == unit.id());
         Seen {
             state: match unit.state() {
                 _ if unit.is_active() => State::Active,
                 _ if !unit.is_loaded() => State::Gone,
+                // It is meant to run again and again.
+                _ if unit.get("SubState") == "auto-restart" && unit.get("Result") == "success" => {
+                    State::Gone
+                }
                 _ if unit.number("Job") > 0 => State::Changing,
                 "failed" if units::has_failed_to_stop(unit) => State::Stopped,
                 "failed" => State::Failed,
                 "inactive" if unit.was_skipped() => State::Gone,
+                "inactive" if units::has_ended_by_itself(unit) => State::Ended,
                 "inactive" => State::Stopped,
                 _ => State::Changing,
             },
@@ -328,18 +304,31 @@ impl ObserveSystem {
                 && Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"))
                     > self.memory.booted_at,
             invocation: unit.get("InvocationID").to_owned(),
-            silences: silences.collect(),
+            restarts: unit.number("NRestarts"),
+            reload: unit.number("StateChangeTimestampMonotonic"),
+            processes: own.map(|process| process.id).collect(),
             ports,
+            ..Seen::default()
         }
     }
 
     fn verdict(&self, problems: &[(String, Problem)], count: usize) -> Verdict {
         let list = |ports: &[u16]| Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
         let describe = |(unit, problem): &(String, Problem)| {
-            let command = |verb| self.system.command(&["systemctl", verb, unit]);
+            let command = |verb| match containers::name_of(unit) {
+                Some(name) if verb == "status" => {
+                    self.system.command(&["docker", "logs", "--tail=50", name])
+                }
+                Some(name) => self.system.command(&["docker", verb, name]),
+                None => self.system.command(&["systemctl", verb, unit]),
+            };
             match problem {
                 Problem::Starting => None,
                 Problem::Down => Some((format!("{unit} does not run"), command("status"))),
+                Problem::Looping => Some((format!("{unit} keeps restarting"), command("status"))),
+                Problem::Unhealthy => {
+                    Some((format!("{unit} fails its health check"), command("status")))
+                }
                 Problem::Closed(ports) => Some((
                     format!("{unit} has not opened port {}", list(ports)),
                     command("restart"),

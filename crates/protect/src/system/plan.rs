@@ -1,17 +1,18 @@
 //! Finds out whether a server can become a system container, and what would change.
 
-use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use module::shell_words;
 use serde::{Deserialize, Serialize};
 
+use super::containers;
 use super::conversion::{Conversion, STATE, Stage};
 use super::files::{Entry, Files, Mounts, Uses};
-use super::network::Lan;
+use super::network::{self, Lan};
 use super::runtime::{self, CheckSystemHost};
-use super::units::{Census, Place, is_scope_of_service, is_tracked};
+use super::sessions::is_scope_of_service;
+use super::units::{Census, Place, is_tracked};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
 use crate::{Error, Result, tree};
@@ -20,12 +21,13 @@ use crate::{Error, Result, tree};
 const DEVICES: &str =
     "console full fuse hugepages kmsg mqueue net null ptmx pts random shm tty urandom zero";
 /// Units that serve through the kernel, or need its control of loop devices and security profiles.
-const OF_KERNEL: [(&str, &str); 5] = [
+const OF_KERNEL: [(&str, &str); 6] = [
     ("nfs-server.", "the kernel's NFS server"),
     ("rtslib-fb-targetctl.", "the kernel's iSCSI target"),
     ("target.", "the kernel's iSCSI target"),
     ("libvirt-guests.", "the manager of virtual machines"),
     ("snap.", "a snap"),
+    ("systemd-nspawn@", "a system container"),
 ];
 
 /// What the operator leaves with the host.
@@ -48,8 +50,8 @@ pub struct PlanSystem {
     pub exceptions: Exceptions,
     /// The name of this member.
     pub server: String,
-    /// Whether the cluster reaches this member at `address`.
-    pub is_of_cluster: bool,
+    /// The addresses at which the cluster reaches this member.
+    pub cluster_addresses: Vec<IpAddr>,
 }
 
 /// The result of [`PlanSystem`].
@@ -103,7 +105,11 @@ impl PlanSystem {
         let server = Server::examine(&self.module, self.address, &self.exceptions)?;
         let (lan, files) = (&server.lan, &server.files);
         if lan.is_configured {
-            lan.require_movable(self.address, &self.server, self.is_of_cluster)?;
+            let is_of_cluster = self.cluster_addresses.contains(&self.address.into());
+            lan.require_movable(self.address, &self.server, is_of_cluster)?;
+        }
+        for interface in network::interfaces_with(&self.cluster_addresses)? {
+            require_no_tunnel(&server.census, &interface)?;
         }
         let size_of = |top: &PathBuf| {
             server
@@ -149,7 +155,7 @@ impl PlanSystem {
                 .iter()
                 .map(|path| (path.clone(), size_of(path)))
                 .collect(),
-            risks: server.risks(self.address),
+            risks: server.risks(self.address)?,
             needs,
         })
     }
@@ -159,12 +165,12 @@ impl PlanSystem {
         if conversion.stage != Stage::Proven || !runtime::is_released(&self.module)? {
             return Err(in_the_way(&files.directory("/".as_ref())));
         }
-        needs.room = Vec::from_iter(
-            files
-                .volumes
-                .iter()
-                .map(|volume| (files.directory(volume), 0)),
-        );
+        let original = files.volumes.iter().map(|volume| files.directory(volume));
+        let directories = match conversion.directories.is_empty() {
+            true => original.collect(),
+            false => conversion.directories.clone(),
+        };
+        needs.room = Vec::from_iter(directories.into_iter().map(|directory| (directory, 0)));
         Ok(Layout {
             interface: conversion.lan.interface.clone(),
             host_address: None,
@@ -199,7 +205,7 @@ fn in_the_way(directory: &Path) -> Error {
 
 /// The files of another module would be missing in the system, and blocked units would start there.
 fn require_no_other_module(root: &Path) -> Result<()> {
-    let is_of_system = |unit: &String| unit.starts_with("sidekick-system-");
+    let is_of_system = |unit: &String| super::is_unit(unit);
     let blocked = crate::guard::blocked(root);
     if let Some((module, _)) = blocked
         .iter()
@@ -236,7 +242,14 @@ fn require_no_other_module(root: &Path) -> Result<()> {
 pub(super) fn is_moving(process: &Process, census: &Census) -> bool {
     match census.find(&process.unit) {
         Some((_, place)) => *place == Place::System,
-        None => process.unit.is_empty() && is_scope_of_service(&process.control_groups()),
+        None => {
+            let groups = process.control_groups();
+            let stays =
+                |(_, place): &(Unit, Place)| *place == Place::Host && groups.contains("/docker-");
+            process.unit.is_empty()
+                && is_scope_of_service(&groups)
+                && !census.find(containers::ENGINE).is_some_and(stays)
+        }
     }
 }
 
@@ -292,7 +305,8 @@ impl Server {
             }
         }
         let mounts = Mounts::of(&tree::mounts()?);
-        let (files, entries) = Files::measure(module, &exceptions.paths, &mounts, &uses)?;
+        let local = [&exceptions.paths[..], &census.files_of_host()].concat();
+        let (files, entries) = Files::measure(module, &local, &mounts, &uses)?;
         if files
             .volumes
             .first()
@@ -320,11 +334,49 @@ impl Server {
         })
     }
 
-    fn risks(&self, address: Ipv4Addr) -> Vec<String> {
+    fn risks(&self, address: Ipv4Addr) -> Result<Vec<String>> {
         let mut risks = Vec::new();
         if let Some(host) = self.lan.host.filter(|_| !self.lan.is_configured) {
             risks.push(format!(
                 "clients and settings that name {host} still mean the host, and must name {address}"
+            ));
+        }
+        if self
+            .census
+            .at(Place::Both)
+            .any(|unit| unit.stem().starts_with("ssh") && unit.is_active())
+        {
+            risks.push("the host still accepts its present SSH logins, and files that they upload there do not reach the system".to_owned());
+        }
+        let further = self.lan.further_addresses(address)?;
+        if !further.is_empty() {
+            risks.push(format!(
+                "these addresses stay with the host, and no longer reach the services: {}",
+                further.join(", ")
+            ));
+        }
+        let servers = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+        let first = servers.lines().find_map(|line| {
+            line.strip_prefix("nameserver")?
+                .trim()
+                .parse::<Ipv4Addr>()
+                .ok()
+        });
+        if first.is_some_and(|first| {
+            [Some(Ipv4Addr::LOCALHOST), Some(address), self.lan.host].contains(&Some(first))
+        }) {
+            risks.push("the host cannot reach its system, so it needs another name server in /etc/resolv.conf afterwards".to_owned());
+        }
+        let kept = Vec::from_iter(
+            self.census
+                .files_of_host()
+                .iter()
+                .map(|path| path.display().to_string()),
+        );
+        if !kept.is_empty() {
+            risks.push(format!(
+                "these stay with the units of the host, and the system does not get them: {}",
+                kept.join(", ")
             ));
         }
         let is_physical = |name: &&String| {
@@ -360,7 +412,7 @@ impl Server {
             );
         }
         risks.push("root in the system is as powerful as root on its host, and its kernel settings apply to each host that runs it".to_owned());
-        risks
+        Ok(risks)
     }
 }
 
@@ -378,6 +430,31 @@ fn require_no_kernel_service(unit: &Unit) -> Result<()> {
     {
         Some((_, what)) => Err(Error::new(
             format!("{} is {what}, which cannot run in a container", unit.id()),
+            leave_out(unit.id()),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The cluster could neither finish nor undo a conversion that has stopped the service of one of its interfaces.
+fn require_no_tunnel(census: &Census, interface: &str) -> Result<()> {
+    let holders = processes::all();
+    let provides = |unit: &&Unit| {
+        unit.id().ends_with(&format!("@{interface}.service"))
+            || holders
+                .iter()
+                .any(|process| process.unit == unit.id() && process.has_tunnel(interface))
+    };
+    match census
+        .at(Place::System)
+        .filter(|unit| unit.is_active())
+        .find(provides)
+    {
+        Some(unit) => Err(Error::new(
+            format!(
+                "{} provides {interface}, through which the cluster reaches this server",
+                unit.id()
+            ),
             leave_out(unit.id()),
         )),
         None => Ok(()),
@@ -407,16 +484,11 @@ fn require_no_device(process: &Process) -> Result<()> {
     Ok(())
 }
 
-/// A boot would not start it, so it would be missing inside.
+/// A boot would not start it, so it would be missing inside. The ports of SSH belong to the forwardings of a login.
 fn require_no_port(process: &Process) -> Result<()> {
     let listeners = processes::listeners([process]);
-    let ports = BTreeSet::from_iter(
-        listeners
-            .iter()
-            .filter(|(bound, is_tcp)| *is_tcp && !bound.ip().is_loopback())
-            .map(|(bound, _)| bound.port()),
-    );
-    match ports.first() {
+    let port = listeners.first().map(|(bound, _)| bound.port());
+    match port.filter(|_| !process.name.starts_with("ssh")) {
         Some(port) => Err(Error::new(
             format!(
                 "{} listens on port {port}, but no service starts it",

@@ -14,7 +14,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde::{Deserialize, Serialize};
 
 use super::network::Lan;
-use super::{FILES, System, below, unit_of};
+use super::{FILES, PREFIX, System, below, unit_of};
 use crate::error::{Context as _, Error, Result};
 use crate::systemd::{Systemd, Unit};
 use crate::tree;
@@ -22,7 +22,6 @@ use crate::tree;
 /// Inside the system, where its administrator can edit it.
 pub(super) const BOOT_SCRIPT: &str = "/etc/sidekick-boot";
 const NAMESPACES: &str = "/run/netns";
-const NAMESPACE_PREFIX: &str = "sidekick-system-";
 /// A boot that takes longer continues while the module counts as started.
 const BOOT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -249,7 +248,7 @@ fn start_script_of(module: &str) -> PathBuf {
 /// The program that removes the network of a stopped system from this host, if that has ever run it.
 pub fn disconnection(module: &str) -> Option<Program> {
     let is_connected = Path::new(NAMESPACES)
-        .join(format!("{NAMESPACE_PREFIX}{module}"))
+        .join(format!("{PREFIX}{module}"))
         .exists();
     is_connected.then(|| {
         Program::new("sh", &[])
@@ -263,29 +262,41 @@ pub fn connected_modules() -> Vec<String> {
     let namespaces = tree::children(NAMESPACES.as_ref());
     let modules = namespaces
         .iter()
-        .filter_map(|path| tree::name(path).strip_prefix(NAMESPACE_PREFIX));
+        .filter_map(|path| tree::name(path).strip_prefix(PREFIX));
     modules.map(str::to_owned).collect()
 }
 
 /// Moves the calling thread into the network of the system of `module`.
 pub fn join_network(module: &str) -> Result<()> {
-    let path = Path::new(NAMESPACES).join(format!("{NAMESPACE_PREFIX}{module}"));
+    let path = Path::new(NAMESPACES).join(format!("{PREFIX}{module}"));
     let namespace = File::open(&path).at("open", &path)?;
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
         .at("enter", &path)
 }
 
-/// A program that runs its further arguments inside the system of `module`.
-pub fn enter(module: &str) -> Result<Program> {
+/// The number of its systemd on this host.
+fn first_process(module: &str) -> Result<String> {
     let group = Path::new("/sys/fs/cgroup/system.slice")
         .join(unit_of(module))
         .join("payload/init.scope/cgroup.procs");
     let processes = fs::read_to_string(group).unwrap_or_default();
     // A child of systemd is there too until it has entered its unit. It has the same namespaces.
-    let init = processes
-        .lines()
-        .next()
-        .ok_or_else(|| Error::new("the system does not run on this server", ""))?;
+    let first = processes.lines().next().map(str::to_owned);
+    first.ok_or_else(|| {
+        Error::new(
+            "the system does not run on this server",
+            format!("skcli module state {module}"),
+        )
+    })
+}
+
+/// The root directory of the running system of `module`, with all its mounts.
+pub(super) fn view(module: &str) -> Result<PathBuf> {
+    Ok(format!("/proc/{}/root", first_process(module)?).into())
+}
+
+/// A program that runs its further arguments inside the system of `module`.
+pub fn enter(module: &str) -> Result<Program> {
     // A shutdown stops all processes for a moment. An nsenter that forks would stop itself too, and its child would block the reboot.
     let nsenter = Program::new(
         "nsenter",
@@ -293,7 +304,7 @@ pub fn enter(module: &str) -> Result<Program> {
             "--all",
             "--no-fork",
             "--target",
-            init,
+            &first_process(module)?,
             "/bin/sh",
             "-c",
             r#""$@"; exit"#,
@@ -305,7 +316,22 @@ pub fn enter(module: &str) -> Result<Program> {
 }
 
 /// The first process of a system. `routes` are arguments of `ip`.
-pub(super) fn boot_script(routes: &[Vec<String>], masked: &BTreeSet<&str>) -> String {
+pub(super) fn boot_script(
+    routes: &[Vec<String>],
+    binds: &[(PathBuf, PathBuf, bool)],
+    masked: &BTreeSet<&str>,
+) -> String {
+    let binds = String::from_iter(binds.iter().map(|(source, point, is_writable)| {
+        let options = if *is_writable {
+            "bind,X-mount.mkdir"
+        } else {
+            "bind,ro,X-mount.mkdir"
+        };
+        format!(
+            "mount -o {options} {}\n",
+            shell_words(&[source, point].map(|path| path.to_string_lossy()))
+        )
+    }));
     let routes = String::from_iter(
         routes
             .iter()
@@ -318,6 +344,8 @@ PATH=/usr/sbin:/usr/bin:/sbin:/bin
 
 # The host has configured the address. No network manager runs here.
 {routes}
+# The server had these mounts outside /etc/fstab.
+{binds}
 # Settings such as vm.* apply to the host.
 [ "$1" != writable ] || mount -o remount,bind,rw /proc/sys
 
@@ -444,7 +472,7 @@ WantedBy=multi-user.target
             ("link", format!("sk{word:08x}")),
             // Two for each address of a subnet, between those of farms and those that tc chooses by itself.
             ("priority", (0x2000 + 2 * (word & 0x3fff)).to_string()),
-            ("space", format!("{NAMESPACE_PREFIX}{module}")),
+            ("space", format!("{PREFIX}{module}")),
             (
                 "permit",
                 crate::guard::Guard::new("/".as_ref(), module)
@@ -466,7 +494,7 @@ WantedBy=multi-user.target
                 .replace(':', r"\:")
         };
         let mut options = vec![
-            format!("--machine={NAMESPACE_PREFIX}{word:08x}"),
+            format!("--machine={PREFIX}{word:08x}"),
             format!("--directory={}", self.root().display()),
         ];
         for directory in self

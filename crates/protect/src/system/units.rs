@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use program::Program;
@@ -15,7 +15,8 @@ const QUERY_DEADLINE: Duration = Duration::from_secs(20);
 const UNIT_FILE_BYTES_MAX: u64 = 64 << 10;
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,Result,Job,Type,Transient,TriggeredBy,ConsistsOf,FragmentPath,SourcePath,\
     UnitFileState,DefaultDependencies,InvocationID,ConditionResult,ConditionTimestampMonotonic,InactiveExitTimestampMonotonic,\
-    ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic";
+    ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic,StateChangeTimestampMonotonic,\
+    NRestarts,Restart,RemainAfterExit";
 
 /// These would configure the host's addresses or kernel, so they are masked even if they are installed later.
 const ALWAYS_MASKED: &str = "NetworkManager.service console-getty.service dhcpcd.service ifup@.service network.service networking.service \
@@ -35,8 +36,16 @@ const OF_BOTH: &str = "apt-daily* apt-listchanges auth-rpcgss-module dbus dbus-b
     iptables logrotate man-db netfilter-persistent nfs-blkmap nfs-idmapd nfs-utils nftables nscd nslcd packagekit polkit rpc-* rpcbind rsyslog \
     ssh sshd sshd-* sssd* syslog syslog-ng systemd-* ufw unattended-upgrades user user-runtime-dir";
 
-/// The services of PAM through which a daemon or a job changes its user.
-const SESSIONS_OF_SERVICES: [&str; 6] = ["cron", "crond", "runuser", "runuser-l", "su", "su-l"];
+/// Units that only work together, so that `--without` for one leaves all with the host, and the directories that they keep there.
+const FAMILIES: [(&str, &str); 5] = [
+    ("containerd docker", "/var/lib/containerd /var/lib/docker"),
+    ("libvirt* virt*", "/var/lib/libvirt"),
+    ("nfs-mountd nfs-server nfsdcld", "/var/lib/nfs"),
+    ("snap.*", "/var/snap"),
+    ("systemd-nspawn", "/var/lib/machines"),
+];
+/// Each line begins with a directory that the kernel's NFS server exports.
+const EXPORTS: &str = "/var/lib/nfs/etab";
 
 /// Where a unit runs after the conversion.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -65,7 +74,7 @@ impl Census {
         let placed = units.into_iter().filter(Unit::is_loaded).map(|unit| {
             let definition =
                 tree::read_settings(unit.get("FragmentPath").as_ref(), UNIT_FILE_BYTES_MAX);
-            let place = match is_lingering(&unit) {
+            let place = match is_lingering("/".as_ref(), &unit) {
                 true => Place::System,
                 false => place_of(&unit, &definition, without),
             };
@@ -81,6 +90,27 @@ impl Census {
 
     pub(super) fn find(&self, name: &str) -> Option<&(Unit, Place)> {
         self.0.iter().find(|(unit, _)| unit.id() == name)
+    }
+
+    /// The files of the active services that stay with the host, as far as they are known. Some of these services keep no file open.
+    pub(super) fn files_of_host(&self) -> Vec<PathBuf> {
+        let stays = |list: &str| {
+            self.at(Place::Host)
+                .any(|unit| unit.is_active() && is_listed(unit, list))
+        };
+        let staying = FAMILIES.iter().filter(|(units, _)| stays(units));
+        let mut paths = Vec::from_iter(
+            staying
+                .flat_map(|(_, paths)| paths.split(' '))
+                .map(PathBuf::from),
+        );
+        if stays("nfs-server") {
+            let exports = fs::read_to_string(EXPORTS).unwrap_or_default();
+            let names = exports.lines().filter_map(|line| line.split('\t').next());
+            paths.extend(names.map(|name| mountinfo::unescape(name.as_bytes())));
+        }
+        paths.retain(|path| path.exists());
+        paths
     }
 
     /// The units that must not start inside.
@@ -119,8 +149,13 @@ pub(super) fn show(
     Ok(units.filter(|unit| !unit.id().is_empty()).collect())
 }
 
-/// Whether the unit is meant to stay active. Those of sessions, connections and containers come and go.
+/// Whether the unit is meant to stay active. Those of sessions, connections, containers and timers come and go.
 pub(super) fn is_tracked(unit: &Unit) -> bool {
+    let is_job = unit.get("Restart") == "no"
+        && unit
+            .get("TriggeredBy")
+            .split(' ')
+            .any(|name| name.ends_with(".timer") || name.ends_with(".path"));
     let is_of_connection = unit.id().contains('@') && !unit.get("TriggeredBy").is_empty();
     let source = match unit.id().ends_with(".mount") {
         true => "SourcePath",
@@ -130,6 +165,7 @@ pub(super) fn is_tracked(unit: &Unit) -> bool {
         && !unit.get(source).is_empty()
         && unit.get("Transient") != "yes"
         && !is_of_connection
+        && !is_job
         && !is_listed(unit, "systemd-* user user-runtime-dir")
 }
 
@@ -140,6 +176,15 @@ pub(super) fn has_failed_to_stop(unit: &Unit) -> bool {
         && ["exit-code", "signal", "core-dump", "timeout"].contains(&unit.get("Result"))
 }
 
+/// Whether an inactive service was not asked to stop. One that a socket or D-Bus starts may exit whenever it is idle.
+pub(super) fn has_ended_by_itself(unit: &Unit) -> bool {
+    let time = |event| unit.number(&format!("{event}TimestampMonotonic"));
+    (time("InactiveExit") + 1..=time("ActiveExit")).contains(&time("ExecMainExit"))
+        && unit.get("RemainAfterExit") == "no"
+        && unit.get("TriggeredBy").is_empty()
+        && unit.get("Type") != "dbus"
+}
+
 /// `definition` is the text of its unit file.
 fn place_of(unit: &Unit, definition: &str, without: &[String]) -> Place {
     let avoids_containers = definition.lines().any(|line| {
@@ -147,7 +192,14 @@ fn place_of(unit: &Unit, definition: &str, without: &[String]) -> Place {
         matches!(condition, Some("!container" | "no" | "false" | "vm"))
     });
     let is_left_out = without.iter().any(|name| {
+        let stem = name
+            .split('@')
+            .next()
+            .unwrap_or(name)
+            .trim_end_matches(".service");
+        let is_relative = |(list, _): &(&str, &str)| is_listed(unit, list) && has_stem(list, stem);
         name == unit.id()
+            || FAMILIES.iter().any(is_relative)
             || unit
                 .id()
                 .rsplit_once('.')
@@ -170,9 +222,13 @@ fn place_of(unit: &Unit, definition: &str, without: &[String]) -> Place {
 }
 
 fn is_listed(unit: &Unit, list: &str) -> bool {
+    has_stem(list, unit.stem())
+}
+
+fn has_stem(list: &str, stem: &str) -> bool {
     list.split(' ').any(|name| match name.strip_suffix('*') {
-        Some(start) => unit.stem().starts_with(start),
-        None => unit.stem() == name,
+        Some(start) => stem.starts_with(start),
+        None => stem == name,
     })
 }
 
@@ -181,34 +237,19 @@ pub(super) fn is_share(kind: &str) -> bool {
     ["nfs", "nfs4", "cifs", "smb3", "ceph"].contains(&kind) || kind.starts_with("fuse.")
 }
 
-/// Whether a service has put a process with these control groups into a scope: a container, or a session that `su` has opened. Within a
-/// login, `su` opens none.
-pub(super) fn is_scope_of_service(groups: &str) -> bool {
-    let mut scopes = groups
-        .split(['/', '\n'])
-        .filter_map(|group| group.strip_suffix(".scope")?.split_once('-'));
-    scopes.any(|scope| match scope {
-        ("docker" | "libpod", _) => true,
-        ("session", id) => {
-            let session =
-                fs::read_to_string(format!("/run/systemd/sessions/{id}")).unwrap_or_default();
-            SESSIONS_OF_SERVICES.contains(&Unit::parse(&session).get("SERVICE"))
-        }
-        _ => false,
-    })
-}
-
-/// Whether `unit` manages the services of a user who has them started at boot.
-fn is_lingering(unit: &Unit) -> bool {
+/// Whether `unit` of the server in `root` manages the services of a user who has them started at boot.
+pub(super) fn is_lingering(root: &Path, unit: &Unit) -> bool {
     let user = unit
         .id()
         .strip_prefix("user@")
         .and_then(|rest| rest.strip_suffix(".service"));
-    let state = user.and_then(|id| fs::read_to_string(format!("/run/systemd/users/{id}")).ok());
-    let state = Unit::parse(&state.unwrap_or_default());
-    Path::new("/var/lib/systemd/linger")
-        .join(state.get("NAME"))
-        .is_file()
+    user.is_some_and(|id| {
+        let state = fs::read_to_string(root.join("run/systemd/users").join(id));
+        let state = Unit::parse(&state.unwrap_or_default());
+        root.join("var/lib/systemd/linger")
+            .join(state.get("NAME"))
+            .is_file()
+    })
 }
 
 #[cfg(test)]
@@ -224,7 +265,8 @@ mod tests {
 
     #[test]
     fn an_unknown_unit_moves_unless_the_host_may_need_it_to_boot() {
-        let without = ["wg-quick@admin".to_owned(), "agent.timer".to_owned()];
+        let without =
+            ["wg-quick@admin", "agent.timer", "libvirt-guests.service"].map(str::to_owned);
         for (id, properties, definition, place) in [
             ("erp.service", "", "", Place::System),
             ("cron.service", "", "", Place::System),
@@ -234,6 +276,7 @@ mod tests {
             ("wg-quick@office.service", "", "", Place::System),
             ("wg-quick@admin.service", "", "", Place::Host),
             ("agent.timer", "", "", Place::Host),
+            ("virtlogd.socket", "", "", Place::Host),
             ("console-getty.service", "", "", Place::Host),
             (
                 "ifup@eth0.service",
@@ -296,6 +339,7 @@ mod tests {
             ("srv-nas.mount", "Type=nfs4 SourcePath=/etc/fstab"),
             ("srv-data.mount", "Type=ext4 SourcePath=/etc/fstab"),
             ("chrony.service", "UnitFileState=enabled"),
+            ("invoices.service", "Restart=no TriggeredBy=invoices.timer"),
             ("colord.service", "Type=dbus UnitFileState=static"),
             ("quote@3-10.0.0.1:7000.service", "TriggeredBy=quote.socket"),
             (

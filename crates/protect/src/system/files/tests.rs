@@ -14,6 +14,7 @@ const TABLE: &str = "1 0 8:1 /@ / rw - btrfs /dev/sda1 rw
 12 1 11:0 / /media/manuals ro - iso9660 /dev/sr0 ro
 13 1 0:42 / /run rw - tmpfs tmpfs rw
 14 1 8:48 / /tmp rw - ext4 /dev/sdd rw
+15 6 8:16 /storage /srv/data/storage rw - xfs /dev/sdb rw
 ";
 
 fn paths(text: &str) -> Vec<PathBuf> {
@@ -27,6 +28,11 @@ fn each_local_disk_gets_one_directory() {
     assert_eq!(mounts.merged, paths("/boot /boot/efi /media/manuals"));
     assert_eq!(mounts.foreign, paths("/media/usb /mnt/nas"));
     assert_eq!(mounts.passing, paths("/var/lib/docker/overlay2/a/merged"));
+    assert_eq!(
+        mounts.binds,
+        [("/srv/data/www".into(), "/opt/www".into(), true)]
+    );
+    assert!(!mounts.skipped.contains(&"/srv/data/storage".into()));
     assert!(
         paths("/mnt/top /opt/www /snap/core/1")
             .iter()
@@ -105,6 +111,12 @@ fn an_undo_returns_what_the_system_has_changed() {
         && changed_at("log") == changed_at("swap")
     {}
     files.move_out().unwrap();
+    files.copy_back(changed_at("swap") + 1, &[]).unwrap();
+    // A power cut has left a file with its size and time, but without its content.
+    sh(
+        &volume,
+        "cp -p queue/received queue/time; echo 000 >queue/received; touch -r queue/time queue/received; rm queue/time",
+    );
     files.copy_back(changed_at("swap") + 1, &[]).unwrap();
     let content = sh(&volume, r"grep -r . --exclude-dir=sidekick-systems | sort");
     assert_eq!(

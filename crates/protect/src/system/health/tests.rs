@@ -4,6 +4,7 @@ use super::*;
 struct Watch {
     record: Record,
     histories: BTreeMap<String, History>,
+    open: BTreeSet<u16>,
     may_repair: bool,
 }
 
@@ -12,6 +13,7 @@ impl Watch {
         Watch {
             record: [("web".to_owned(), [80].into())].into(),
             histories: BTreeMap::new(),
+            open: BTreeSet::new(),
             may_repair: true,
         }
     }
@@ -24,6 +26,7 @@ impl Watch {
             &mut self.record,
             &mut self.histories,
             &units,
+            &self.open,
             self.may_repair,
             now,
         );
@@ -53,7 +56,8 @@ fn state(state: State) -> Seen {
 fn active(invocation: &str, ports: &[u16]) -> Seen {
     Seen {
         invocation: invocation.to_owned(),
-        ports: ports.iter().copied().collect(),
+        processes: [1].into(),
+        ports: ports.iter().map(|port| (*port, [1].into())).collect(),
         ..state(State::Active)
     }
 }
@@ -188,4 +192,93 @@ fn a_service_is_restarted_only_when_all_its_ports_hang() {
         watch.web(2, silent([500, 180])),
         "web Silent([80, 81]), restart web"
     );
+}
+
+#[test]
+fn regression_a_port_that_closes_with_its_process_is_lost() {
+    for (reload, expected) in [(0, "web Closed([81])"), (1, "")] {
+        let (mut watch, mut both) = (Watch::new(), active("a", &[80]));
+        both.processes.insert(2);
+        both.ports.insert(81, [2].into());
+        watch.web(0, both);
+        let one = Seen {
+            reload,
+            ..active("a", &[80])
+        };
+        watch.web(10, one.clone());
+        assert_eq!(watch.web(70, one), expected);
+    }
+}
+
+#[test]
+fn a_daemon_that_was_restarted_from_a_login_still_has_its_port() {
+    let mut watch = Watch::new();
+    watch.web(0, active("a", &[80]));
+    watch.web(100, active("a", &[80]));
+    watch.open.insert(80);
+    let empty = Seen {
+        processes: BTreeSet::new(),
+        ..active("a", &[])
+    };
+    assert_eq!(watch.web(110, empty), "");
+}
+
+#[test]
+fn regression_a_script_that_has_lost_its_daemon_is_reported() {
+    let empty = |invocation| Seen {
+        processes: BTreeSet::new(),
+        ..active(invocation, &[])
+    };
+    let mut watch = Watch::new();
+    watch.at(0, [("worker", active("a", &[]))]);
+    assert_eq!(watch.at(10, [("worker", empty("a"))]), "");
+    watch.at(60, [("worker", active("a", &[]))]);
+    assert_eq!(watch.at(70, [("worker", empty("a"))]), "worker Down");
+    assert_eq!(watch.at(80, [("worker", empty("b"))]), "");
+}
+
+#[test]
+fn a_job_starts_after_a_failover_but_is_not_repeated_after_a_failure() {
+    let job = |its| Seen {
+        is_job: true,
+        ..state(its)
+    };
+    let mut watch = Watch::new();
+    assert_eq!(
+        watch.web(0, job(State::Stopped)),
+        "web Starting, restart web"
+    );
+    assert_eq!(watch.web(100, job(State::Failed)), "web Down");
+}
+
+#[test]
+fn waiting_clients_and_a_failed_health_check_are_only_reported() {
+    let (mut watch, mut seen) = (Watch::new(), active("a", &[80]));
+    seen.is_unhealthy = true;
+    assert_eq!(watch.web(0, seen.clone()), "web Unhealthy");
+    seen.stalled.insert(80);
+    assert_eq!(watch.web(1000, seen), "web Silent([80])");
+}
+
+#[test]
+fn regression_a_crash_loop_is_reported_and_keeps_its_ports() {
+    let run = |restarts: u64, ports| Seen {
+        restarts,
+        ..active(&restarts.to_string(), ports)
+    };
+    let mut watch = Watch::new();
+    watch.web(0, run(0, &[80]));
+    assert_eq!(watch.web(20, run(1, &[])), "web Starting");
+    assert_eq!(watch.web(40, run(2, &[80])), "");
+    assert_eq!(watch.web(60, run(3, &[80])), "web Looping");
+    assert_eq!(watch.web(120, run(3, &[80])), "");
+}
+
+#[test]
+fn regression_a_server_that_exits_successfully_is_reported_but_a_job_is_not() {
+    let mut watch = Watch::new();
+    watch.at(0, [("job", active("a", &[])), ("web", active("b", &[80]))]);
+    let ended = [("job", state(State::Ended)), ("web", state(State::Ended))];
+    assert_eq!(watch.at(10, ended), "web Down");
+    assert_eq!(watch.web(20, state(State::Stopped)), "");
 }

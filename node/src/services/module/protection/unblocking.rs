@@ -6,7 +6,7 @@ use std::path::Path;
 use api::plan::Line;
 use api::v1::{ChangeReply, UnprotectRequest};
 use protect::compose::guard::ContainerGuard;
-use protect::guard::{Release, blocked};
+use protect::guard::{Guard, Release, blocked};
 use protect::guest::guard::GuestGuard;
 use protect::task::Task as _;
 
@@ -104,11 +104,12 @@ async fn unblock_services(
     let module = request.module;
     let (guard, key) = (ContainerGuard::new(root, &module), module.clone());
     let (checked, top) = (guard.clone(), root.to_owned());
-    let (units, has_containers) = STATE
+    let (units, has_containers, successor) = STATE
         .run(WHAT, move || {
             Ok((
                 blocked(&top).remove(&key).unwrap_or_default(),
                 !checked.installed().is_empty(),
+                Guard::new(&top, &key).successor(),
             ))
         })
         .await?;
@@ -118,6 +119,14 @@ async fn unblock_services(
             format!("there is no module {module}, and it blocks no unit on {name}"),
         )
         .next("skcli module list"));
+    }
+    if let Some(successor) = successor {
+        let why = format!(
+            "the system {successor} has replaced these units and can run on {name}, so they would run twice"
+        );
+        return Err(Refusal::not_now(WHAT, why).next(format!(
+            "skcli module exec {successor} -- systemctl    # shows the units that run inside"
+        )));
     }
     let parts = if units.is_empty() {
         "containers"

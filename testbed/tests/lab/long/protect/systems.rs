@@ -1,8 +1,8 @@
 //! `skcli protect --whole-server`, with a standby that has none of the applications.
 
 mod cost;
-
-use std::time::Duration;
+mod docker;
+mod health;
 
 use testbed::guest::Image;
 use testbed::lab::CLIENT;
@@ -242,28 +242,6 @@ fn a_hung_daemon_leaves_its_system_without_a_network() {
 
 #[test]
 #[ignore = "needs a lab"]
-fn hung_databases_are_reported() {
-    let pair = Pair::of_office("postgresql mariadb-server redis-server", "");
-    pair.run("s1", &format!("{PROTECT} --address 10.77.1.100 --yes"));
-    pair.wait_reported("s1", "Redis has no append-only file");
-    pair.run("s1", "sed -n 's/^ *next: //p' /tmp/status | sh");
-    pair.wait_healthy();
-    pair.run("s1", "pkill -STOP -x 'postgres|mariadbd|redis-server'");
-    // A port is probed every 30 s, and may be silent for a minute.
-    std::thread::sleep(Duration::from_secs(60));
-    for port in [3306, 5432, 6379] {
-        pair.wait_reported("s1", &format!("does not respond on port {port}"));
-    }
-    pair.run("s1", "pkill -CONT -x 'postgres|mariadbd|redis-server'");
-    pair.wait_healthy();
-    pair.inside(
-        "s1",
-        "! grep -ri -e 'startup packet' -e attack /var/log/postgresql /var/log/redis",
-    );
-}
-
-#[test]
-#[ignore = "needs a lab"]
 fn a_service_that_fails_inside_undoes_the_conversion() {
     let picky = "printf '[Service]\\nExecStart=sh -c \"[ ! -e /etc/sidekick-boot ] && exec sleep 1d; echo inside >/srv/archive/note; echo inside >/etc/note; exit 1\"\\n' \
         >/etc/systemd/system/picky.service; systemctl start picky";
@@ -408,24 +386,66 @@ fn a_second_disk_follows() {
 
 #[test]
 #[ignore = "needs a lab"]
-fn docker_runs_inside() {
-    let start = |name, port| {
-        format!("docker run --detach --restart always --name {name} --publish {port}:80 --volume {name}:/www web httpd -f -h /www
-        docker exec {name} sh -c 'echo {name} >/www/page; mv /motto /renamed; sync /www/page /www /'")
-    };
-    let image = "mkdir -p /tmp/image/bin; cp /bin/busybox /tmp/image/bin; chroot /tmp/image /bin/busybox --install -s /bin; echo text >/tmp/image/motto
-        tar -cC /tmp/image . | docker import - web";
+fn a_replaced_host_serves() {
+    let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));
+    pair.convert("10.77.1.100");
+    pair.fails(
+        "s1",
+        "skcli unprotect former-office --force",
+        "would run twice",
+    );
+    pair.run("s2", "systemctl stop sidekick; sknode --uncover; rm -rf /var/lib/sidekick/* /sidekick-systems /etc/sidekick-systems /etc/systemd/system/sidekick-system-*
+        systemctl daemon-reload; systemctl start sidekick; mkdir -p /sidekick-systems/office");
+    pair.until("s1", "(skcli cluster state || true) | grep 's2.*DOWN'");
+    let token = pair.run("s1", "skcli cluster token");
+    let token = token.lines().next().unwrap();
+    pair.run(
+        "s2",
+        &format!("skcli cluster join 10.77.1.1 {token} --replaces s2 --server s2"),
+    );
+    pair.wait_healthy();
+    pair.run("s2", "stat -c %a /sidekick-systems/office | grep -x 700");
+    pair.cut("s1");
+    pair.until("s2", &format!("{INSIDE} true"));
+    pair.until_client(SERVES);
+}
+
+/// Goal: what a container would lose silently is refused, fails the proof, or comes along.
+#[test]
+#[ignore = "needs a lab"]
+fn regression_nothing_is_lost_silently() {
+    let setup = "mkdir -p /srv/archive/bound /opt/pages; echo bound >/opt/pages/page; mount --bind /opt/pages /srv/archive/bound
+        mkdir /srv/archive/own; mount --bind /srv/archive/own /srv/archive/own; echo own >/srv/archive/own/page
+        echo 'table ip office { chain in { type filter hook input priority 0; tcp dport 5432 drop; }; }' >/etc/nftables.conf; nft -f /etc/nftables.conf";
     let pair = Pair::of_office(
-        "docker.io docker-cli iptables busybox-static",
-        &format!("{image}\n{}", start("early", 8001)),
+        "nftables",
+        &format!("{}; {setup}", ARCHIVE.replace("520M", "1M")),
+    );
+    let command = format!("{PROTECT} --address 10.77.1.100 --yes");
+    pair.run("s1", "systemd-run --scope --unit=terminal sh -c 'python3 -m http.server -b 127.0.0.1 3000 >/dev/null 2>&1 &'");
+    pair.until("s1", "curl -s 127.0.0.1:3000");
+    pair.fails(
+        "s1",
+        &command,
+        "listens on port 3000, but no service starts it",
+    );
+    pair.run("s1", "systemctl stop terminal.scope");
+    pair.run(
+        "s1",
+        &format!(
+            "systemd-run --unit=attempt --property=StandardError=file:/root/refusal {command}"
+        ),
+    );
+    pair.until("s1", &format!("{INSIDE} true"));
+    pair.until("s1", "grep 'the firewall blocks no port' /root/refusal");
+    pair.run(
+        "s1",
+        "grep own /srv/archive/own/page; systemctl enable nftables",
     );
     pair.convert("10.77.1.100");
-    pair.inside("s1", &start("late", 8002));
-    pair.wait_healthy();
-    pair.run("s1", "skcli module verify office");
     pair.cut("s1");
-    pair.until_client("curl -fsm 2 10.77.1.100:8001/page | grep early && curl -fsm 2 10.77.1.100:8002/page | grep late");
-    pair.inside("s2", "docker info | grep 'Storage Driver: overlay'; for name in early late; do docker exec $name sh -ec 'grep text /renamed; [ ! -e /motto ]'; done");
+    pair.until_client("for name in bound own; do curl -fsm 2 10.77.1.100:8081/$name/page | grep -x $name || exit; done");
+    pair.inside("s2", "nft list ruleset | grep 5432");
 }
 
 #[test]

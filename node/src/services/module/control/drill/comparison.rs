@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use consensus::state::{MirrorRecord, ServerId};
 use protect::profile::{Profile, TakeProfile};
+use protect::system::System;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::NOT_STARTED;
@@ -29,20 +30,22 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// `None` for a module without units.
+    /// `None` for a module without units or a system.
     pub(super) async fn start(
         member: &Arc<Member>,
         record: &MirrorRecord,
         grace: Duration,
     ) -> Result<Option<Comparison>, Refusal> {
         let package = config::read_package(member, NOT_STARTED, &record.package).await?;
-        if package.configuration().units.is_empty() {
+        let system = System::of(record.name.as_str(), package.configuration());
+        if package.configuration().units.is_empty() && system.is_none() {
             return Ok(None);
         }
         let request = TakeProfile {
             module: record.name.to_string(),
             directories: package.configuration().rfs.directories.clone(),
             address: record.addresses.first().copied(),
+            system,
         };
         let usual = task::run(member, member.id(), NOT_STARTED, request.clone()).await?;
         Ok(Some(Comparison {

@@ -1,6 +1,6 @@
 //! The proposal of `skcli protect --whole-server`.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use api::plan::{Line, Plan};
 use api::v1::ProtectRequest;
@@ -35,7 +35,7 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
         address,
         exceptions: exceptions.clone(),
         server: here.clone(),
-        is_of_cluster: own_addresses.iter().any(|own| own.ip() == address),
+        cluster_addresses: own_addresses.iter().map(SocketAddr::ip).collect(),
     };
     let mut layout = task::run(member, member.id(), WHAT, wanted).await?;
     task::run(member, standby, WHAT, layout.needs.clone()).await?;
@@ -72,8 +72,11 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
             remains: match layout.is_converted {
                 true => format!("{there} keeps the directories that were created for its files"),
                 false => format!(
-                    "an unused copy remains in {}",
-                    joined(directories.iter().map(|directory| directory.display()))
+                    "an unused copy remains in {}{}",
+                    joined(directories.iter().map(|directory| directory.display())),
+                    layout.host_address.map_or(String::new(), |_| format!(
+                        "; {here} has {address} only until its next boot, unless you put it back into its network settings"
+                    ))
                 ),
             },
             diagnosis: None,

@@ -1,0 +1,109 @@
+//! Tells what the firewall does in the network of the calling thread. Rules that a hook of the network manager loads are missing in a system.
+//!
+//! The rules themselves are not compared, because services change them as they run.
+
+use std::collections::BTreeSet;
+
+use program::Program;
+use serde::{Deserialize, Serialize};
+
+/// A rule or table with one of these words belongs to a service, which may stay with the host or add it later.
+const OF_SERVICES: [&str; 6] = ["br-", "docker", "f2b", "libvirt", "sidekick", "virbr"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Duty {
+    Filter,
+    Nat,
+}
+
+impl Duty {
+    pub(super) fn describe_loss(&self) -> String {
+        let what = match self {
+            Duty::Filter => "blocks no port",
+            Duty::Nat => "has no NAT",
+        };
+        format!(
+            "the firewall {what}; its rules must be loaded by a service, such as nftables or netfilter-persistent"
+        )
+    }
+}
+
+/// A program that is not installed has made no rules.
+pub(super) fn duties() -> BTreeSet<Duty> {
+    let listings = [
+        Program::new("iptables-save", &[]),
+        Program::new("nft", &["--terse", "list", "ruleset"]),
+    ];
+    duties_in(&String::from_iter(
+        listings.map(|listing| listing.run().unwrap_or_default()),
+    ))
+}
+
+/// `listing` is the output of `iptables-save` or `nft`.
+fn duties_in(listing: &str) -> BTreeSet<Duty> {
+    let (mut duties, mut table, mut hook) = (BTreeSet::new(), "", "");
+    let listing = listing.to_lowercase();
+    for line in listing.lines() {
+        let words = Vec::from_iter(
+            line.split([' ', '\t', ':', ';'])
+                .filter(|word| !word.is_empty()),
+        );
+        match words[..] {
+            ["table", ..] => table = line,
+            ["chain", ..] => hook = "",
+            ["type", _, "hook", name, ..] | ["-a", name, ..] => hook = name,
+            [name, ..] if line.starts_with(':') => hook = name,
+            _ => {}
+        }
+        let (duty, targets): (_, &[&str]) = match hook {
+            "input" => (Duty::Filter, &["drop", "reject"]),
+            "prerouting" | "postrouting" => {
+                (Duty::Nat, &["dnat", "masquerade", "redirect", "snat"])
+            }
+            _ => continue,
+        };
+        let is_of_service = OF_SERVICES
+            .iter()
+            .any(|word| line.contains(word) || table.contains(word));
+        if !is_of_service && words.iter().any(|word| targets.contains(word)) {
+            duties.insert(duty);
+        }
+    }
+    duties
+}
+
+#[test]
+fn only_the_rules_of_the_administrator_count() {
+    let chain = |table: &str, hook: &str, rule: &str| {
+        format!(
+            "table inet {table} {{\n\tchain first {{\n\t\ttype filter hook {hook} priority 0; {rule}\n\t}}\n}}\n"
+        )
+    };
+    for (listing, expected) in [
+        (":INPUT DROP [0:0]".to_owned(), Some(Duty::Filter)),
+        (":INPUT ACCEPT [0:0]\n:FORWARD DROP [0:0]".to_owned(), None),
+        (
+            "-A INPUT -p tcp --dport 5432 -j REJECT".to_owned(),
+            Some(Duty::Filter),
+        ),
+        (
+            "-A POSTROUTING -s 10.8.0.0/24 -j MASQUERADE".to_owned(),
+            Some(Duty::Nat),
+        ),
+        ("-A POSTROUTING ! -o docker0 -j MASQUERADE".to_owned(), None),
+        (chain("office", "input", "policy drop;"), Some(Duty::Filter)),
+        (
+            chain("office", "prerouting", "\ntcp dport 81 redirect to :8080"),
+            Some(Duty::Nat),
+        ),
+        (chain("office", "forward", "policy drop;"), None),
+        (chain("f2b-table", "input", "\ntcp dport 22 reject"), None),
+    ] {
+        assert_eq!(
+            duties_in(&listing),
+            BTreeSet::from_iter(expected),
+            "{listing}"
+        );
+    }
+}

@@ -1,0 +1,89 @@
+//! Failures inside a system that leave its units active.
+
+use super::{INSIDE, PROTECT, Pair};
+
+impl Pair {
+    /// A port may be silent for a minute, and is probed every 30 s, which is longer than one wait lasts.
+    #[track_caller]
+    fn wait_reported_late(&self, texts: &[&str]) {
+        let all = Vec::from_iter(
+            texts
+                .iter()
+                .map(|text| format!("grep -F '{text}' /tmp/status")),
+        );
+        let script = format!("! skcli cluster check >/tmp/status && {}", all.join(" && "));
+        let attempt = || {
+            self.guest("s1")
+                .run(&script)
+                .map_err(|error| format!("{error:#}"))
+        };
+        testbed::wait::until(&script, 3 * super::DEADLINE, attempt).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn hung_databases_are_reported() {
+    let pair = Pair::of_office("postgresql mariadb-server redis-server", "");
+    pair.run("s1", &format!("{PROTECT} --address 10.77.1.100 --yes"));
+    pair.wait_reported("s1", "Redis has no append-only file");
+    pair.run("s1", "sed -n 's/^ *next: //p' /tmp/status | sh");
+    pair.wait_healthy();
+    pair.run("s1", "pkill -STOP -x 'postgres|mariadbd|redis-server'");
+    pair.wait_reported_late(&[
+        "respond on port 3306",
+        "respond on port 5432",
+        "respond on port 6379",
+    ]);
+    pair.run("s1", "pkill -CONT -x 'postgres|mariadbd|redis-server'");
+    pair.wait_healthy();
+    pair.inside(
+        "s1",
+        "! grep -ri -e 'startup packet' -e attack /var/log/postgresql /var/log/redis",
+    );
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_failures_that_systemd_misses_are_reported() {
+    let pair = Pair::of_office("", include_str!("services.sh"));
+    pair.convert("10.77.1.100");
+    pair.inside(
+        "s1",
+        "systemctl start invoices.timer; touch /run/poison; pkill -f 'http.server 808[3]'; pkill -xf 'python3 -m http.server 8084'; pkill -STOP -f /opt/opaqu[e]",
+    );
+    pair.until_client("bash -c ': >/dev/tcp/10.77.1.100/7100'");
+    pair.wait_reported_late(&[
+        "opaque.service does not respond on port 7100",
+        "vendor.service has not opened port 8083",
+        "worker.service keeps restarting",
+        "wrapper.service does not run",
+    ]);
+    pair.inside(
+        "s1",
+        "[ $(wc -l </root/invoices) = 1 ]; rm /run/poison; pkill -CONT -f /opt/opaqu[e]; systemctl restart vendor worker wrapper",
+    );
+    pair.wait_healthy();
+    pair.inside("s1", "systemctl stop vendor wrapper");
+    pair.until(
+        "s1",
+        "! grep -e vendor -e wrapper /sidekick-systems/office/units.json",
+    );
+    pair.wait_healthy();
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_drill_fails_if_a_port_responds_differently() {
+    // Its license is tied to the MAC address of s1.
+    let setup = r#"printf '[Service]\nExecStart=sh -c "cd /srv; grep -qf /etc/license /sys/class/net/lan1/address || exec python3 -m http.server -d /absent 8081; exec python3 -m http.server 8081"\n' \
+        >/etc/systemd/system/licensed.service; cat /sys/class/net/lan1/address >/etc/license; systemctl start licensed"#;
+    let pair = Pair::of_office("", setup);
+    pair.convert("10.77.1.100");
+    pair.fails(
+        "s1",
+        "skcli module drill office",
+        "port 8081 gives HTTP 404 instead of HTTP 200",
+    );
+    pair.until("s1", &format!("{INSIDE} curl -f localhost:8081"));
+}
