@@ -10,6 +10,10 @@ use super::{DEADLINE, INSIDE, Pair};
 const ROUNDS: usize = 5;
 const BOOT_MAX: Duration = Duration::from_secs(8);
 const SETUP: &str = "runuser -u postgres -- pgbench -qi -s 50";
+/// The stop must not grow with the number or the size of the files.
+const MAIL: &str = "mkdir /srv/mail; cd /srv/mail; head -c 100000000 /dev/zero | split -a 6 -b 1000; head -c 3G /dev/zero >attachments";
+/// After a start, PostgreSQL vacuums and journald writes for a while.
+const SETTLING: Duration = Duration::from_secs(90);
 const BENCH: &str = "runuser -u postgres -- pgbench -n -c 8 -T 10 | awk '/^tps/ { print $3 }'";
 const RECEIVED: &str =
     "cat /sys/class/net/lan?/statistics/rx_bytes | awk '{ sum += $1 } END { print sum }'";
@@ -30,7 +34,7 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
     needs::programs(&["pg_isready"]);
     let number = |text: String| text.lines().last().unwrap().parse::<f64>().unwrap();
     let listen = "pg_conftool set listen_addresses '*'; systemctl restart postgresql";
-    let whole = Pair::of_office("postgresql", &format!("{listen}; {SETUP}"));
+    let whole = Pair::of_office("postgresql", &format!("{listen}; {SETUP}; {MAIL}"));
     let stop_s = std::thread::scope(|scope| {
         let watcher = scope.spawn(|| {
             whole
@@ -44,6 +48,7 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
     service.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
     let received =
         || [&whole, &service].map(|pair| number(pair.run("s2", RECEIVED)) / f64::from(1 << 20));
+    std::thread::sleep(SETTLING);
     let before = received();
     std::thread::sleep(Duration::from_secs(60));
     let after = received();
@@ -86,5 +91,5 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
         "a boot takes {mirrored_s:.2} s from the mirror, and {plain_s:.2} s from a plain directory"
     );
     // The other figures vary too much on a shared machine.
-    assert!(stop_s < 30.0 && idle_mib - service_mib < 1.0);
+    assert!(stop_s < 30.0 && idle_mib < 1.0);
 }
