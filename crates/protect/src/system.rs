@@ -10,7 +10,9 @@ pub mod observation;
 pub mod plan;
 mod ports;
 pub mod runtime;
+mod services;
 mod sessions;
+mod subject;
 mod units;
 
 use std::path::{Path, PathBuf};
@@ -54,8 +56,9 @@ impl System {
     }
 
     /// The command that runs `words` inside it.
-    fn command(&self, words: &[&str]) -> String {
-        module::shell_words(&[&["skcli", "module", "exec", &self.module, "--"], words].concat())
+    fn command(&self, words: &[String]) -> String {
+        let exec = ["skcli", "module", "exec", &self.module, "--"].map(str::to_owned);
+        module::shell_words(&[&exec, words].concat())
     }
 }
 

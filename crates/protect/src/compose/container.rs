@@ -200,7 +200,7 @@ impl Container {
         unix_s(&self.json["Created"])
     }
 
-    pub(crate) fn started_unix_s(&self) -> i64 {
+    pub(super) fn started_unix_s(&self) -> i64 {
         unix_s(&self.json["State"]["StartedAt"])
     }
 
@@ -211,7 +211,7 @@ impl Container {
         time(self) > time(other)
     }
 
-    pub(super) fn finished_unix_s(&self) -> i64 {
+    pub(crate) fn finished_unix_s(&self) -> i64 {
         unix_s(&self.json["State"]["FinishedAt"])
     }
 

@@ -4,46 +4,80 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use module::Engine;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::below;
 use super::health::{Seen, State};
-use super::{below, runtime};
+use super::runtime::Inside;
+use super::subject::Subject;
+use super::units::{Census, Place};
 use crate::Result;
 use crate::compose::container::Container;
 use crate::compose::engine::Client;
 
 /// The unit that runs them. Its ports are theirs.
 pub(super) const ENGINE: &str = "docker.service";
-/// Precedes the name of a container in the record. The name of a unit has no space.
-const PREFIX: &str = "container ";
 /// A container that is removed between the two commands fails the second one, which still prints the others.
 const INSPECT_ALL: &str = r#"ids=$(docker ps --all --quiet)
     if [ -z "$ids" ]; then echo []; else docker container inspect $ids || true; fi"#;
 const QUERY_DEADLINE: Duration = Duration::from_secs(20);
+/// A container that runs for this long after a signal was not asked to stop.
+const STOP_MAX_S: i64 = 60;
 
-/// The containers in the system of `module`, by their names in the record. Docker must be active, or this would start it.
-pub(super) fn observe(module: &str, booted_unix_s: i64) -> Result<BTreeMap<String, Seen>> {
-    let query = runtime::enter(module)?.args(["sh", "-ec", INSPECT_ALL]);
+/// Docker takes any signal for a request to stop, also that of a reload. This has the running containers that have got one, and since when.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Signals(BTreeMap<String, i64>);
+
+impl Signals {
+    /// Withdraws the request of a container that has long outlived it, and has then exited as no stop would make it.
+    fn correct(&mut self, containers: &mut [Container], now_unix_s: i64) {
+        let before = std::mem::take(&mut self.0);
+        for container in containers
+            .iter_mut()
+            .filter(|container| container.is_stopped_on_request)
+        {
+            let running_since = container.is_active().then_some(now_unix_s);
+            let Some(since) = before.get(container.id()).copied().or(running_since) else {
+                continue;
+            };
+            self.0.insert(container.id().to_owned(), since);
+            container.is_stopped_on_request = container.finished_unix_s() - since < STOP_MAX_S
+                || [0, 137, 143].contains(&container.exit_code());
+        }
+    }
+}
+
+/// The containers in a system, by their names in the record. Docker must be active since `ready_unix_s`, or this would start it.
+pub(super) fn observe(
+    inside: &Inside,
+    ready_unix_s: i64,
+    signals: &mut Signals,
+) -> Result<BTreeMap<String, Seen>> {
+    let query = inside.enter().args(["sh", "-ec", INSPECT_ALL]);
     let mut list = Client(Engine::Docker).parse(&query.within(QUERY_DEADLINE).run()?)?;
-    let root = runtime::view(module)?;
+    let root = inside.root();
     let containers = list.as_array_mut().into_iter().flatten().map(|json| {
         // Docker's own file about the container is found through this path.
         let path = below(&root, json["HostnamePath"].as_str().unwrap_or_default());
         json["HostnamePath"] = Value::from(path.to_string_lossy());
         Container::new(json.take())
     });
-    let tracked = containers.filter(is_tracked);
-    Ok(tracked
-        .map(|container| (key(&container), describe(&container, booted_unix_s)))
-        .collect())
+    let mut tracked = Vec::from_iter(containers.filter(is_tracked));
+    signals.correct(&mut tracked, chrono::Utc::now().timestamp());
+    let described = tracked
+        .iter()
+        .map(|container| (key(container), describe(container, ready_unix_s)));
+    Ok(described.collect())
 }
 
-/// The names in the record for the containers that run on this server itself.
-pub(super) fn running_here() -> Result<Vec<String>> {
-    let client = Client(Engine::Docker);
-    let mut all = match client.is_running() {
-        true => client.containers(None)?,
-        false => Vec::new(),
+/// The names in the record for the containers that run on this server, and move into its system.
+pub(super) fn moving(census: &Census) -> Result<Vec<String>> {
+    let mut all = match census.find(ENGINE) {
+        Some((engine, Place::System)) if engine.is_active() => {
+            Client(Engine::Docker).containers(None)?
+        }
+        _ => Vec::new(),
     };
     all.retain(|container| container.status() == "running" && is_tracked(container));
     Ok(all.iter().map(key).collect())
@@ -62,11 +96,14 @@ pub(super) fn start_here(keys: &[String]) -> Result<()> {
 
 /// The name of the container that has this name in the record.
 pub(super) fn name_of(key: &str) -> Option<&str> {
-    key.strip_prefix(PREFIX)
+    match Subject::parse(key) {
+        Subject::Container(name) => Some(name),
+        _ => None,
+    }
 }
 
 fn key(container: &Container) -> String {
-    format!("{PREFIX}{}", container.name())
+    Subject::Container(container.name()).to_string()
 }
 
 fn is_service(container: &Container) -> bool {
@@ -79,12 +116,12 @@ fn is_tracked(container: &Container) -> bool {
         && (is_service(container) || container.is_of_compose() || !container.is_attached())
 }
 
-fn describe(container: &Container, booted_unix_s: i64) -> Seen {
+fn describe(container: &Container, ready_unix_s: i64) -> Seen {
     let state = match container.status() {
         "running" | "paused" => State::Active,
         _ if !container.has_exited() => State::Changing,
+        _ if container.finished_unix_s() <= ready_unix_s => State::Interrupted,
         _ if container.is_stopped_on_request => State::Gone,
-        _ if container.started_unix_s() < booted_unix_s => State::Stopped,
         _ if container.exit_code() == 0 && !is_service(container) => State::Gone,
         _ => State::Failed,
     };
@@ -110,33 +147,56 @@ mod tests {
 
     use super::*;
 
-    const BOOT: i64 = 100;
+    const READY: i64 = 100;
 
-    fn container(status: &str, exit_code: i64, started_unix_s: i64, policy: &str) -> Container {
-        let started = chrono::DateTime::from_timestamp(started_unix_s, 0).unwrap();
+    fn container(status: &str, exit_code: i64, finished_unix_s: i64, policy: &str) -> Container {
+        let finished = chrono::DateTime::from_timestamp(finished_unix_s, 0).unwrap();
         Container::new(json!({
-            "State": {"Status": status, "ExitCode": exit_code, "StartedAt": started.to_rfc3339()},
+            "State": {"Status": status, "ExitCode": exit_code, "FinishedAt": finished.to_rfc3339()},
             "HostConfig": {"RestartPolicy": {"Name": policy}},
         }))
     }
 
     #[test]
     fn an_exit_is_a_failure_unless_it_was_requested_or_ends_a_job() {
-        let state = |container: &Container| describe(container, BOOT).state;
-        for (status, exit_code, started_unix_s, policy, expected) in [
-            ("running", 0, 110, "no", State::Active),
-            ("restarting", 1, 110, "always", State::Changing),
-            ("exited", 1, 110, "no", State::Failed),
-            ("exited", 0, 110, "no", State::Gone),
-            ("exited", 0, 110, "always", State::Failed),
-            // It ran on the other host.
-            ("exited", 255, 90, "no", State::Stopped),
-            ("exited", 0, 90, "no", State::Stopped),
+        use State::{Active, Changing, Failed, Gone, Interrupted};
+        for (status, exit_code, finished_unix_s, policy, expected) in [
+            ("running", 0, 0, "no", [Active, Active]),
+            ("restarting", 1, 110, "always", [Changing, Changing]),
+            ("exited", 1, 110, "no", [Failed, Gone]),
+            ("exited", 0, 110, "no", [Gone, Gone]),
+            ("exited", 0, 110, "always", [Failed, Gone]),
+            ("exited", 255, 100, "no", [Interrupted, Interrupted]),
+            ("exited", 0, 90, "no", [Interrupted, Interrupted]),
         ] {
-            let mut container = container(status, exit_code, started_unix_s, policy);
-            assert_eq!(state(&container), expected, "{status} {exit_code} {policy}");
-            container.is_stopped_on_request = true;
-            assert_eq!(state(&container) == State::Gone, status == "exited");
+            let mut container = container(status, exit_code, finished_unix_s, policy);
+            let states = [false, true].map(|is_requested| {
+                container.is_stopped_on_request = is_requested;
+                describe(&container, READY).state
+            });
+            assert_eq!(states, expected, "{status} {exit_code} {policy}");
+        }
+    }
+
+    #[test]
+    fn a_crash_long_after_a_signal_was_not_requested() {
+        for (exit_code, finished_unix_s, is_requested) in
+            [(1, 210, true), (1, 900, false), (143, 900, true)]
+        {
+            let mut signals = Signals::default();
+            let mut look = |mut container: Container, now_unix_s| {
+                container.is_stopped_on_request = true;
+                signals.correct(std::slice::from_mut(&mut container), now_unix_s);
+                container.is_stopped_on_request
+            };
+            look(container("running", 0, 0, "always"), 200);
+            assert_eq!(
+                look(
+                    container("exited", exit_code, finished_unix_s, "always"),
+                    1000
+                ),
+                is_requested
+            );
         }
     }
 }

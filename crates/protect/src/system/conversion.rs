@@ -15,12 +15,13 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
+use super::containers::Signals;
 use super::files::{Files, Mounts, VOLATILE};
 use super::firewall::{self, Duty};
 use super::health::{Record, State};
 use super::network::Lan;
 use super::plan::{Exceptions, Server, is_moving};
-use super::runtime::{self, BOOT_SCRIPT, Life};
+use super::runtime::{self, BOOT_SCRIPT, Inside, Life};
 use super::units::{self, Census, Place};
 use super::{System, below, containers, observation};
 use crate::error::{Context as _, Error, Result};
@@ -189,9 +190,7 @@ impl AdoptSystem {
         files.forget_modified_since(began_unix_s)?;
 
         let census = Census::take(&self.exceptions.units)?;
-        if let Some((_, Place::System)) = census.find(containers::ENGINE) {
-            conversion.containers = containers::running_here()?;
-        }
+        conversion.containers = containers::moving(&census)?;
         let active = census
             .at(Place::System)
             .filter(|unit| unit.is_active() || unit.state() == "activating");
@@ -445,7 +444,11 @@ impl System {
             }
         }
         if finding.lacks.is_empty() && !conversion.containers.is_empty() {
-            let all = containers::observe(&self.module, conversion.copied_unix_s)?;
+            let all = containers::observe(
+                &Inside::of(&self.module)?,
+                conversion.copied_unix_s,
+                &mut Signals::default(),
+            )?;
             // One that is gone has finished its job.
             for (name, seen) in all.into_iter().filter(|(name, seen)| {
                 conversion.containers.contains(name) && seen.state != State::Gone

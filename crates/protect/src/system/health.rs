@@ -28,6 +28,8 @@ pub(super) enum State {
     #[default]
     Changing,
     Stopped,
+    /// It has stopped with what runs it, as a container does with Docker.
+    Interrupted,
     /// Its process has exited successfully, without a request of systemd.
     Ended,
     Failed,
@@ -52,6 +54,8 @@ pub(super) struct Seen {
     pub(super) invocation: String,
     /// How often systemd or Docker has restarted it by itself.
     pub(super) restarts: u64,
+    /// It has exited successfully before those restarts.
+    pub(super) is_cyclic: bool,
     /// Different after each reload.
     pub(super) reload: u64,
     pub(super) processes: BTreeSet<u32>,
@@ -154,7 +158,7 @@ pub(super) fn judge(
         if needs_repair && may_repair && history.take_repair(now) {
             judgement.repairs.push(name.clone());
             // This is the regular start of a unit that the boot does not start.
-            if seen.state == State::Stopped && history.repairs == 1 {
+            if matches!(seen.state, State::Stopped | State::Interrupted) && history.repairs == 1 {
                 problem = Some(Problem::Starting);
             }
         }
@@ -182,7 +186,7 @@ impl History {
             State::Changing => return (Some(Problem::Starting), false),
             // An administrator may have used a command of the application.
             State::Ended => return (Some(Problem::Down), false),
-            State::Stopped | State::Failed | State::Gone => {
+            State::Stopped | State::Interrupted | State::Failed | State::Gone => {
                 self.may_be_stopped = false;
                 self.invocation.clear();
                 return (
@@ -193,7 +197,7 @@ impl History {
             State::Active => self.may_be_stopped = true,
         }
         self.learn(expected, seen, now);
-        if seen.restarts >= self.stable_restarts + LOOP_RESTARTS {
+        if seen.restarts >= self.stable_restarts + LOOP_RESTARTS && !seen.is_cyclic {
             return (Some(Problem::Looping), false);
         }
         // A script leaves its unit active when the daemon exits. An administrator may have stopped that, so it is not restarted.

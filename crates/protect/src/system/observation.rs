@@ -9,14 +9,16 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
-use super::health::{self, History, Holders, Problem, Record, Seen, State};
+use super::health::{self, History, Problem, Record, Seen, State};
 use super::ports::Ports;
-use super::runtime::{self, Life};
-use super::{System, containers, network, sessions, units};
+use super::runtime::{self, Inside, Life};
+use super::services::Services;
+use super::subject::Subject;
+use super::{System, containers, network};
 use crate::compose::observation::StackState;
 use crate::compose::verdict::Verdict;
 use crate::error::{Context as _, Error, Result};
-use crate::processes::{self, Process};
+use crate::processes;
 use crate::systemd::Unit;
 
 /// In the replicated directory of the root.
@@ -44,6 +46,7 @@ pub struct Memory {
     unresponsive_since: Option<Duration>,
     histories: BTreeMap<String, History>,
     ports: Ports,
+    signals: containers::Signals,
 }
 
 /// The result of [`ObserveSystem`].
@@ -57,6 +60,10 @@ pub struct Observed {
     pub restarted: Vec<String>,
 }
 
+fn monotonic() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
+}
+
 fn record_path(system: &System) -> PathBuf {
     system.settings.directory.join(RECORD)
 }
@@ -68,7 +75,7 @@ pub(super) fn store(system: &System, record: &Record) -> Result<()> {
 
 impl ObserveSystem {
     pub(crate) fn run(mut self, _: &Path) -> Result<Observed> {
-        let now = Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default();
+        let now = monotonic();
         let (mut ports, mut restarted) = (Vec::new(), Vec::new());
         let restart = format!("skcli module restart {}", self.system.module);
         let verdict = match self.system.life()? {
@@ -111,17 +118,23 @@ impl ObserveSystem {
             .read_json()
             .at("read", &path)?
             .unwrap_or_default();
-        let units = match self.list_units(&stored) {
-            Ok(units) => units,
-            Err((why, is_hung)) => return Ok(self.judge_silence(why, is_hung, now)),
+        let inside = match Inside::of(&self.system.module) {
+            Ok(inside) => inside,
+            Err(error) => return Ok(self.judge_silence(error.why, false, now)),
+        };
+        let services = match Services::list(&inside, &stored) {
+            Ok(services) => services,
+            Err(error) => {
+                let is_hung = matches!(error, program::Error::TimedOut(..));
+                return Ok(self.judge_silence(error.to_string(), is_hung, now));
+            }
         };
         runtime::join_network(&self.system.module)?;
         if !network::is_connected(self.system.settings.address)? {
             return Ok(self.judge_disconnection(now));
         }
-        self.memory.unresponsive_since = None;
         let mut all = processes::within(&self.system.unit());
-        sessions::adopt(&runtime::view(&self.system.module)?, &mut all, &units);
+        services.name_processes(&inside.root(), &mut all);
         let mut held = processes::held_listeners(&all);
         held.retain(|(_, bound, _)| module::is_fixed_port(bound.port()));
         let address = IpAddr::from(self.system.settings.address);
@@ -132,12 +145,25 @@ impl ObserveSystem {
             public.map(|(_, bound, _)| SocketAddr::new(address, bound.port())),
         ));
         self.memory.ports.look(&all, now);
-        let mut seen = BTreeMap::from_iter(
-            units
-                .iter()
-                .map(|unit| (unit.id().to_owned(), self.describe(unit, &all, &held))),
-        );
-        self.add_containers(&mut seen, &stored, now);
+        let mut seen = services.describe(&inside, &stored, (&all, &held), self.memory.booted_at);
+        if let Some(engine) = services.units.get(containers::ENGINE) {
+            self.add_containers(&inside, &mut seen, engine, &stored);
+        }
+        // A shutdown stops units too. It is checked afterwards, because it may have begun during the queries.
+        let is_active = |name| {
+            seen.get(name)
+                .is_some_and(|seen| seen.state == State::Active)
+        };
+        if !stored.keys().all(is_active)
+            && !self.system.state().is_ok_and(|state| state != "stopping")
+        {
+            return Ok(self.judge_silence(
+                "it does not finish shutting down".to_owned(),
+                false,
+                now,
+            ));
+        }
+        self.memory.unresponsive_since = None;
         for one in seen.values_mut() {
             self.memory.ports.complete(one, now);
         }
@@ -150,7 +176,7 @@ impl ObserveSystem {
             self.may_repair,
             now,
         );
-        self.restart(&judgement.repairs)?;
+        restart(&inside, &judgement.repairs);
         for port in judgement
             .repairs
             .iter()
@@ -162,83 +188,40 @@ impl ObserveSystem {
             store(&self.system, &record)?;
         }
         *restarted = judgement.repairs;
-        Ok(self.verdict(&judgement.problems, record.len()))
+        let is_expected = |port| record.values().any(|ports| ports.contains(&port));
+        let strays = held.iter().filter(|(process, bound, _)| {
+            !is_expected(bound.port()) && services.is_stray(&inside.root(), process)
+        });
+        let stray = self
+            .memory
+            .ports
+            .lasting_stray(strays.map(|(_, bound, _)| bound.port()), now);
+        Ok(self.verdict(&judgement.problems, stray, record.len()))
     }
 
     /// While Docker is expected but cannot tell, its containers are neither forgotten nor restarted.
-    fn add_containers(&self, seen: &mut BTreeMap<String, Seen>, record: &Record, now: Duration) {
-        let Some(engine) = seen.get_mut(containers::ENGINE) else {
-            return;
-        };
-        engine.ports.clear();
-        let booted_unix_s = (chrono::Utc::now() - (now - self.memory.booted_at)).timestamp();
-        let found = (engine.state == State::Active)
-            .then(|| containers::observe(&self.system.module, booted_unix_s));
+    fn add_containers(
+        &mut self,
+        inside: &Inside,
+        seen: &mut BTreeMap<String, Seen>,
+        engine: &Unit,
+        record: &Record,
+    ) {
+        seen.entry(engine.id().to_owned())
+            .and_modify(|engine| engine.ports.clear());
+        let age = monotonic().saturating_sub(Duration::from_micros(
+            engine.number("ActiveEnterTimestampMonotonic"),
+        ));
+        let ready_unix_s = (chrono::Utc::now() - age).timestamp();
+        let found = engine
+            .is_active()
+            .then(|| containers::observe(inside, ready_unix_s, &mut self.memory.signals));
         seen.extend(found.and_then(Result::ok).unwrap_or_else(|| {
             let names = record
                 .keys()
                 .filter(|name| containers::name_of(name).is_some());
             names.map(|name| (name.clone(), Seen::default())).collect()
         }));
-    }
-
-    /// One that does not start is reported at the next look.
-    fn restart(&self, names: &[String]) -> Result<()> {
-        let names = names.iter().map(String::as_str);
-        let containers = Vec::from_iter(names.clone().filter_map(containers::name_of));
-        let units = Vec::from_iter(names.filter(|name| containers::name_of(name).is_none()));
-        for (command, names) in [
-            ("systemctl reset-failed --", &units),
-            ("systemctl restart --no-block --", &units),
-            ("systemd-run --collect docker restart --", &containers),
-        ] {
-            if !names.is_empty() {
-                let _ = runtime::enter(&self.system.module)?
-                    .args(command.split(' '))
-                    .args(names)
-                    .run();
-            }
-        }
-        Ok(())
-    }
-
-    /// The units that are active, failed or recorded. An error says whether systemd hangs.
-    fn list_units(&self, record: &Record) -> std::result::Result<Vec<Unit>, (String, bool)> {
-        let show = |arguments: &[&str]| {
-            let systemctl =
-                runtime::enter(&self.system.module).map_err(|error| (error.why, false))?;
-            let shown = units::show(systemctl.arg("systemctl"), arguments);
-            shown.map_err(|error| {
-                (
-                    error.to_string(),
-                    matches!(error, program::Error::TimedOut(..)),
-                )
-            })
-        };
-        let mut units = show(&[
-            "--state=active,failed",
-            "*.service",
-            "*.socket",
-            "*.timer",
-            "*.path",
-            "*.mount",
-        ])?;
-        let root = runtime::view(&self.system.module).map_err(|error| (error.why, false))?;
-        units.retain(|unit| units::is_tracked(unit) || units::is_lingering(&root, unit));
-        let others = record
-            .keys()
-            .map(String::as_str)
-            .filter(|name| containers::name_of(name).is_none())
-            .filter(|name| !units.iter().any(|unit| unit.id() == *name));
-        let others = Vec::from_iter(["--"].into_iter().chain(others));
-        if others.len() > 1 {
-            units.extend(show(&others)?);
-            // A shutdown stops units too. It is checked afterwards, because it may have begun during the query.
-            if self.system.state().map_err(|error| (error.why, false))? == "stopping" {
-                return Err(("it does not finish shutting down".to_owned(), false));
-            }
-        }
-        Ok(units)
     }
 
     fn judge_silence(&mut self, why: String, is_hung: bool, now: Duration) -> Verdict {
@@ -270,80 +253,64 @@ impl ObserveSystem {
         }
     }
 
-    fn describe(
-        &self,
-        unit: &Unit,
-        all: &[Process],
-        held: &[(&Process, SocketAddr, bool)],
-    ) -> Seen {
-        let mut ports = Holders::new();
-        for (process, bound, _) in held
-            .iter()
-            .filter(|(process, ..)| process.unit == unit.id())
-        {
-            ports.entry(bound.port()).or_default().insert(process.id);
-        }
-        let own = all.iter().filter(|process| process.unit == unit.id());
-        Seen {
-            state: match unit.state() {
-                _ if unit.is_active() => State::Active,
-                _ if !unit.is_loaded() => State::Gone,
-                // It is meant to run again and again.
-                _ if unit.get("SubState") == "auto-restart" && unit.get("Result") == "success" => {
-                    State::Gone
-                }
-                _ if unit.number("Job") > 0 => State::Changing,
-                "failed" if units::has_failed_to_stop(unit) => State::Stopped,
-                "failed" => State::Failed,
-                "inactive" if unit.was_skipped() => State::Gone,
-                "inactive" if units::has_ended_by_itself(unit) => State::Ended,
-                "inactive" => State::Stopped,
-                _ => State::Changing,
-            },
-            has_run: unit.get("Type") != "oneshot"
-                && Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"))
-                    > self.memory.booted_at,
-            invocation: unit.get("InvocationID").to_owned(),
-            restarts: unit.number("NRestarts"),
-            reload: unit.number("StateChangeTimestampMonotonic"),
-            processes: own.map(|process| process.id).collect(),
-            ports,
-            ..Seen::default()
+    /// `stray` is a port that no boot would open.
+    fn verdict(&self, problems: &[(String, Problem)], stray: Option<u16>, count: usize) -> Verdict {
+        let list = |ports: &[u16]| Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
+        let describe = |(name, problem): &(String, Problem)| {
+            let subject = Subject::parse(name);
+            let show: &[&str] = match subject {
+                Subject::Container(_) => &["logs", "--tail=50"],
+                _ => &["status"],
+            };
+            let (text, words): (_, &[&str]) = match problem {
+                Problem::Starting => return None,
+                Problem::Down => ("does not run".to_owned(), show),
+                Problem::Looping => ("keeps restarting".to_owned(), show),
+                Problem::Unhealthy => ("fails its health check".to_owned(), show),
+                Problem::Closed(ports) => (
+                    format!("does not listen on port {}", list(ports)),
+                    &["restart"],
+                ),
+                Problem::Silent(ports) => (
+                    format!("does not respond on port {}", list(ports)),
+                    &["restart"],
+                ),
+            };
+            Some((format!("{name} {text}"), subject.command(words)))
+        };
+        let stray = stray.map(|port| {
+            let text = format!(
+                "no service starts the program on port {port}, so a failover would lose it"
+            );
+            (
+                text,
+                ["ss", "-lnptu", &format!("sport = {port}")]
+                    .map(str::to_owned)
+                    .into(),
+            )
+        });
+        let (texts, commands): (Vec<_>, Vec<_>) =
+            problems.iter().filter_map(describe).chain(stray).unzip();
+        match (commands.first(), problems.first()) {
+            (Some(words), _) => {
+                Verdict::Broken(Error::new(texts.join("; "), self.system.command(words)))
+            }
+            (None, Some((name, _))) => Verdict::Starting(name.clone()),
+            (None, None) => Verdict::Running(count),
         }
     }
+}
 
-    fn verdict(&self, problems: &[(String, Problem)], count: usize) -> Verdict {
-        let list = |ports: &[u16]| Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
-        let describe = |(unit, problem): &(String, Problem)| {
-            let command = |verb| match containers::name_of(unit) {
-                Some(name) if verb == "status" => {
-                    self.system.command(&["docker", "logs", "--tail=50", name])
-                }
-                Some(name) => self.system.command(&["docker", verb, name]),
-                None => self.system.command(&["systemctl", verb, unit]),
-            };
-            match problem {
-                Problem::Starting => None,
-                Problem::Down => Some((format!("{unit} does not run"), command("status"))),
-                Problem::Looping => Some((format!("{unit} keeps restarting"), command("status"))),
-                Problem::Unhealthy => {
-                    Some((format!("{unit} fails its health check"), command("status")))
-                }
-                Problem::Closed(ports) => Some((
-                    format!("{unit} has not opened port {}", list(ports)),
-                    command("restart"),
-                )),
-                Problem::Silent(ports) => Some((
-                    format!("{unit} does not respond on port {}", list(ports)),
-                    command("restart"),
-                )),
-            }
-        };
-        let (texts, commands): (Vec<_>, Vec<_>) = problems.iter().filter_map(describe).unzip();
-        match (commands.into_iter().next(), problems.first()) {
-            (Some(command), _) => Verdict::Broken(Error::new(texts.join("; "), command)),
-            (None, Some((unit, _))) => Verdict::Starting(unit.clone()),
-            (None, None) => Verdict::Running(count),
+/// One that does not start is reported at the next look.
+fn restart(inside: &Inside, names: &[String]) {
+    let run = |words: &[String]| _ = inside.enter().args(words).run();
+    for subject in names.iter().map(|name| Subject::parse(name)) {
+        if let Subject::Container(_) = subject {
+            let detached = ["systemd-run", "--collect"].map(str::to_owned);
+            run(&[&detached[..], &subject.command(&["restart"])].concat());
+        } else {
+            run(&subject.command(&["reset-failed"]));
+            run(&subject.command(&["restart", "--no-block"]));
         }
     }
 }

@@ -147,7 +147,7 @@ impl PlanSystem {
             interface: lan.interface.clone(),
             host_address: lan.host.filter(|_| lan.is_configured),
             is_converted: false,
-            services: running(Place::System),
+            services: [running(Place::System), containers::moving(&server.census)?].concat(),
             shared_services: running(Place::Both),
             host_services: running(Place::Host),
             moves: files
@@ -247,7 +247,7 @@ pub(super) fn is_moving(process: &Process, census: &Census) -> bool {
             let stays =
                 |(_, place): &(Unit, Place)| *place == Place::Host && groups.contains("/docker-");
             process.unit.is_empty()
-                && is_scope_of_service(&groups)
+                && is_scope_of_service("/".as_ref(), &groups)
                 && !census.find(containers::ENGINE).is_some_and(stays)
         }
     }

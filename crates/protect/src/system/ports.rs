@@ -22,6 +22,8 @@ pub(super) struct Ports {
     probes: BTreeMap<u16, Probe>,
     /// For each port, one client that waits to be accepted, and since when. This shows a hang in any protocol.
     waiting: BTreeMap<u16, (SocketAddr, Duration)>,
+    /// The ports that no boot would open, each with the time at which it was first seen.
+    strays: BTreeMap<u16, Duration>,
 }
 
 /// The requests to one TCP port.
@@ -60,6 +62,19 @@ impl Ports {
                 seen.stalled.insert(*port);
             }
         }
+    }
+
+    /// Returns the first of the `strays` that is no passing one.
+    pub(super) fn lasting_stray(
+        &mut self,
+        strays: impl Iterator<Item = u16>,
+        now: Duration,
+    ) -> Option<u16> {
+        self.strays = strays
+            .map(|port| (port, *self.strays.get(&port).unwrap_or(&now)))
+            .collect();
+        let lasting = self.strays.iter().find(|(_, since)| now - **since >= GRACE);
+        lasting.map(|(port, _)| *port)
     }
 
     /// The service of `port` gets a new chance.

@@ -274,45 +274,47 @@ pub fn join_network(module: &str) -> Result<()> {
         .at("enter", &path)
 }
 
-/// The number of its systemd on this host.
-fn first_process(module: &str) -> Result<String> {
-    let group = Path::new("/sys/fs/cgroup/system.slice")
-        .join(unit_of(module))
-        .join("payload/init.scope/cgroup.procs");
-    let processes = fs::read_to_string(group).unwrap_or_default();
-    // A child of systemd is there too until it has entered its unit. It has the same namespaces.
-    let first = processes.lines().next().map(str::to_owned);
-    first.ok_or_else(|| {
-        Error::new(
-            "the system does not run on this server",
-            format!("skcli module state {module}"),
-        )
-    })
-}
+/// A running system, by the number that its systemd has on this host.
+pub(super) struct Inside(String);
 
-/// The root directory of the running system of `module`, with all its mounts.
-pub(super) fn view(module: &str) -> Result<PathBuf> {
-    Ok(format!("/proc/{}/root", first_process(module)?).into())
-}
+impl Inside {
+    pub(super) fn of(module: &str) -> Result<Inside> {
+        let group = Path::new("/sys/fs/cgroup/system.slice")
+            .join(unit_of(module))
+            .join("payload/init.scope/cgroup.procs");
+        let processes = fs::read_to_string(group).unwrap_or_default();
+        // A child of systemd is there too until it has entered its unit. It has the same namespaces.
+        let first = processes.lines().next().map(|id| Inside(id.to_owned()));
+        first.ok_or_else(|| {
+            Error::new(
+                "the system does not run on this server",
+                format!("skcli module state {module}"),
+            )
+        })
+    }
 
-/// A program that runs its further arguments inside the system of `module`.
-pub fn enter(module: &str) -> Result<Program> {
-    // A shutdown stops all processes for a moment. An nsenter that forks would stop itself too, and its child would block the reboot.
-    let nsenter = Program::new(
-        "nsenter",
-        &[
-            "--all",
-            "--no-fork",
-            "--target",
-            &first_process(module)?,
+    /// Its root directory, with all its mounts.
+    pub(super) fn root(&self) -> PathBuf {
+        format!("/proc/{}/root", self.0).into()
+    }
+
+    /// A program that runs its further arguments there.
+    pub(super) fn enter(&self) -> Program {
+        // A shutdown stops all processes for a moment. An nsenter that forks would stop itself too, and its child would block the reboot.
+        let nsenter = Program::new("nsenter", &["--all", "--no-fork", "--target", &self.0]).args([
             "/bin/sh",
             "-c",
             r#""$@"; exit"#,
             "sh",
-        ],
-    );
-    let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-    Ok(nsenter.with(|command| command.env("HOME", "/root").env("PATH", path)))
+        ]);
+        let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+        nsenter.with(|command| command.env("HOME", "/root").env("PATH", path))
+    }
+}
+
+/// A program that runs its further arguments inside the system of `module`.
+pub fn enter(module: &str) -> Result<Program> {
+    Ok(Inside::of(module)?.enter())
 }
 
 /// The first process of a system. `routes` are arguments of `ip`.

@@ -27,10 +27,10 @@ fn session_of_service(root: &Path, groups: &str) -> Option<Unit> {
     Some(Unit::parse(&text)).filter(|session| OF_SERVICES.contains(&session.get("SERVICE")))
 }
 
-/// Whether a service of this server has put a process with these control groups into a scope: a container, or a session.
-pub(super) fn is_scope_of_service(groups: &str) -> bool {
+/// Whether a service of the server in `root` has put a process with these control groups into a scope: a container, or a session.
+pub(super) fn is_scope_of_service(root: &Path, groups: &str) -> bool {
     scopes(groups).any(|(kind, _)| ["docker", "libpod"].contains(&kind))
-        || session_of_service("/".as_ref(), groups).is_some()
+        || session_of_service(root, groups).is_some()
 }
 
 /// Gives each such daemon of the system in `root` to the one of `units` that has started it.

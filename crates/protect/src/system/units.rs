@@ -129,7 +129,9 @@ impl Census {
                 Place::Both => is_share || is_listed(unit, OF_BOTH) && unit.is_enabled(),
                 Place::Host => false,
             };
-            is_needed && unit.is_active() && is_tracked(unit)
+            // It runs in cycles, or crashes on the server too.
+            let is_restless = unit.number("NRestarts") > 1 && unit.get("Restart") == "always";
+            is_needed && unit.is_active() && is_tracked(unit) && !is_restless
         };
         let expected = self.0.iter().filter(is_expected);
         expected.map(|(unit, _)| unit.id().to_owned()).collect()
@@ -237,13 +239,14 @@ pub(super) fn is_share(kind: &str) -> bool {
     ["nfs", "nfs4", "cifs", "smb3", "ceph"].contains(&kind) || kind.starts_with("fuse.")
 }
 
+/// The number of the user whose services this unit manages.
+pub(super) fn user_of(unit: &str) -> Option<&str> {
+    unit.strip_prefix("user@")?.strip_suffix(".service")
+}
+
 /// Whether `unit` of the server in `root` manages the services of a user who has them started at boot.
 pub(super) fn is_lingering(root: &Path, unit: &Unit) -> bool {
-    let user = unit
-        .id()
-        .strip_prefix("user@")
-        .and_then(|rest| rest.strip_suffix(".service"));
-    user.is_some_and(|id| {
+    user_of(unit.id()).is_some_and(|id| {
         let state = fs::read_to_string(root.join("run/systemd/users").join(id));
         let state = Unit::parse(&state.unwrap_or_default());
         root.join("var/lib/systemd/linger")

@@ -272,6 +272,11 @@ fn regression_a_crash_loop_is_reported_and_keeps_its_ports() {
     assert_eq!(watch.web(40, run(2, &[80])), "");
     assert_eq!(watch.web(60, run(3, &[80])), "web Looping");
     assert_eq!(watch.web(120, run(3, &[80])), "");
+    let cyclic = Seen {
+        is_cyclic: true,
+        ..run(9, &[80])
+    };
+    assert_eq!(watch.web(130, cyclic), "");
 }
 
 #[test]
@@ -281,4 +286,14 @@ fn regression_a_server_that_exits_successfully_is_reported_but_a_job_is_not() {
     let ended = [("job", state(State::Ended)), ("web", state(State::Ended))];
     assert_eq!(watch.at(10, ended), "web Down");
     assert_eq!(watch.web(20, state(State::Stopped)), "");
+}
+
+#[test]
+fn a_container_starts_again_after_a_restart_of_its_engine() {
+    let mut watch = Watch::new();
+    watch.web(0, active("a", &[80]));
+    assert_eq!(
+        watch.web(10, state(State::Interrupted)),
+        "web Starting, restart web"
+    );
 }

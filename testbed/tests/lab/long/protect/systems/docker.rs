@@ -42,6 +42,19 @@ fn docker_runs_inside() {
     pair.inside("s1", &format!("{}; docker start worker", crash("early")));
     pair.until_client("curl -fsm 2 10.77.1.100:8001/page");
     pair.wait_healthy();
+    pair.inside("s1", "systemctl restart docker");
+    pair.until_client("curl -fsm 2 10.77.1.100:8001/page");
+    pair.wait_healthy();
+    let boot = pair.inside("s1", "cat /proc/sys/kernel/random/boot_id");
+    pair.inside("s1", "systemd-run --on-active=1 systemctl reboot");
+    pair.until(
+        "s1",
+        &format!("{INSIDE} grep -v {boot} /proc/sys/kernel/random/boot_id"),
+    );
+    pair.until_client("curl -fsm 2 10.77.1.100:8001/page");
+    pair.wait_healthy();
+    // Docker takes this reload for a request to stop.
+    pair.inside("s1", "docker kill --signal HUP early; sync -f /");
     pair.run("s1", "skcli module verify office");
 
     pair.cut("s1");

@@ -50,18 +50,20 @@ fn regression_failures_that_systemd_misses_are_reported() {
     pair.convert("10.77.1.100");
     pair.inside(
         "s1",
-        "systemctl start invoices.timer; touch /run/poison; pkill -f 'http.server 808[3]'; pkill -xf 'python3 -m http.server 8084'; pkill -STOP -f /opt/opaqu[e]",
+        "systemd-run --unit=manual python3 -m http.server 8086; systemctl start invoices.timer; touch /run/poison; pkill -f 'http.server 808[3]'; pkill -xf 'python3 -m http.server 8084'; pkill -STOP -f /opt/opaqu[e]",
     );
     pair.until_client("bash -c ': >/dev/tcp/10.77.1.100/7100'");
     pair.wait_reported_late(&[
         "opaque.service does not respond on port 7100",
-        "vendor.service has not opened port 8083",
+        "vendor.service does not listen on port 8083",
+        "no service starts the program on port 8086",
         "worker.service keeps restarting",
         "wrapper.service does not run",
     ]);
+    pair.run("s1", "! grep cycle /tmp/status");
     pair.inside(
         "s1",
-        "[ $(wc -l </root/invoices) = 1 ]; rm /run/poison; pkill -CONT -f /opt/opaqu[e]; systemctl restart vendor worker wrapper",
+        "systemctl stop manual; [ $(wc -l </root/invoices) = 1 ]; rm /run/poison; pkill -CONT -f /opt/opaqu[e]; systemctl restart vendor worker wrapper",
     );
     pair.wait_healthy();
     pair.inside("s1", "systemctl stop vendor wrapper");
@@ -86,4 +88,34 @@ fn regression_a_drill_fails_if_a_port_responds_differently() {
         "port 8081 gives HTTP 404 instead of HTTP 200",
     );
     pair.until("s1", &format!("{INSIDE} curl -f localhost:8081"));
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_services_of_a_user_are_watched() {
+    let user = "setpriv --reuid=1500 env XDG_RUNTIME_DIR=/run/user/1500 systemctl --user";
+    let setup = format!(
+        "useradd --uid 1500 --create-home marie; mkdir /srv/pages
+        printf '[Service]\\nWorkingDirectory=/srv/pages\\nExecStart=python3 -m http.server 8085\\n[Install]\\nWantedBy=default.target\\n' >/etc/systemd/user/bot.service
+        loginctl enable-linger marie; systemctl start user@1500; {user} enable --now bot"
+    );
+    let pair = Pair::of_office("", &setup);
+    pair.convert("10.77.1.100");
+    pair.inside(
+        "s1",
+        &format!("rmdir /srv/pages; {user} kill --signal KILL bot"),
+    );
+    pair.wait_reported("s1", "bot.service of user 1500 does not run");
+    pair.run(
+        "s1",
+        "sed -n 's/^ *next: //p' /tmp/status | sh >/tmp/shown || true; grep 'Active: ' /tmp/shown",
+    );
+    pair.inside("s1", "mkdir /srv/pages");
+    pair.until_client("curl -fsm 2 10.77.1.100:8085");
+    pair.run("s1", "skcli module switchover office --wait 60");
+    pair.until_client("curl -fsm 2 10.77.1.100:8085");
+    pair.wait_healthy();
+    pair.inside("s2", &format!("{user} stop bot"));
+    pair.until("s2", "! grep bot /sidekick-systems/office/units.json");
+    pair.wait_healthy();
 }

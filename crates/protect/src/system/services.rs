@@ -1,0 +1,185 @@
+//! Presents the units of a system and of its users to the health check.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use super::health::{Holders, Record, Seen, State};
+use super::runtime::Inside;
+use super::subject::{Subject, systemctl};
+use super::{sessions, units};
+use crate::processes::Process;
+use crate::systemd::Unit;
+
+/// Lists the units that have failed lately, even if systemd has restarted them. The identifier is that of "Failed with result".
+const CRASHES: &str = "journalctl --quiet --since=-3min --output=cat --output-fields=UNIT,USER_UNIT MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c";
+
+/// The units that are active, failed or recorded.
+#[derive(Default)]
+pub(super) struct Services {
+    /// By their names in the record.
+    pub(super) units: BTreeMap<String, Unit>,
+    /// Those that would not exist after a boot.
+    transient: BTreeSet<String>,
+    /// The lingering users whose managers have responded.
+    users: BTreeSet<String>,
+}
+
+impl Services {
+    pub(super) fn list(inside: &Inside, record: &Record) -> Result<Services, program::Error> {
+        let mut services = Services::default();
+        services.add(inside, record, None)?;
+        let managers = services.units.values().filter(|unit| unit.is_active());
+        for user in
+            Vec::from_iter(managers.filter_map(|unit| units::user_of(unit.id()).map(str::to_owned)))
+        {
+            if services.add(inside, record, Some(&user)).is_ok() {
+                services.users.insert(user);
+            }
+        }
+        Ok(services)
+    }
+
+    fn add(
+        &mut self,
+        inside: &Inside,
+        record: &Record,
+        user: Option<&str>,
+    ) -> Result<(), program::Error> {
+        let show =
+            |arguments: &[&str]| units::show(inside.enter().args(systemctl(user)), arguments);
+        let mut found = show(&[
+            "--state=active,failed",
+            "*.service",
+            "*.socket",
+            "*.timer",
+            "*.path",
+            "*.mount",
+        ])?;
+        let name = |unit: &Unit| Subject::unit(unit.id(), user).to_string();
+        self.transient.extend(
+            found
+                .iter()
+                .filter(|unit| unit.get("Transient") == "yes")
+                .map(name),
+        );
+        // The manager of a user also lists the mounts of the system.
+        found.retain(|unit| {
+            units::is_tracked(unit) && (user.is_none() || !unit.id().ends_with(".mount"))
+                || units::is_lingering(&inside.root(), unit)
+        });
+        let recorded = record.keys().filter_map(|name| match Subject::parse(name) {
+            subject @ (Subject::Unit(id) | Subject::UserUnit(id, _)) => {
+                (subject == Subject::unit(id, user)).then_some(id)
+            }
+            Subject::Container(_) => None,
+        });
+        let others =
+            Vec::from_iter(recorded.filter(|id| !found.iter().any(|unit| unit.id() == *id)));
+        if !others.is_empty() {
+            found.extend(show(&[&["--"], &others[..]].concat())?);
+        }
+        self.units
+            .extend(found.into_iter().map(|unit| (name(&unit), unit)));
+        Ok(())
+    }
+
+    /// Gives each process the name of its unit in the record.
+    pub(super) fn name_processes(&self, root: &Path, processes: &mut [Process]) {
+        let of_system = self.units.iter().filter(|(name, unit)| *name == unit.id());
+        sessions::adopt(
+            root,
+            processes,
+            &Vec::from_iter(of_system.map(|(_, unit)| unit.clone())),
+        );
+        for process in processes {
+            let Some(user) =
+                units::user_of(&process.unit).filter(|user| self.users.contains(*user))
+            else {
+                continue;
+            };
+            let groups = process.control_groups();
+            let innermost = groups
+                .split(['/', '\n'])
+                .rfind(|group| group.ends_with(".service"));
+            let own = innermost.filter(|unit| *unit != process.unit);
+            process.unit = own.map_or(String::new(), |unit| {
+                Subject::UserUnit(unit, user).to_string()
+            });
+        }
+    }
+
+    /// Whether no boot would start `process`, because it comes from a login or from `systemd-run`.
+    pub(super) fn is_stray(&self, root: &Path, process: &Process) -> bool {
+        let is_of_login =
+            units::user_of(&process.unit).is_some() && !self.units.contains_key(&process.unit);
+        let is_unmanaged = process.unit.is_empty()
+            && !sessions::is_scope_of_service(root, &process.control_groups());
+        (is_of_login || is_unmanaged || self.transient.contains(&process.unit))
+            && !["ssh", "systemd"]
+                .iter()
+                .any(|start| process.name.starts_with(start))
+    }
+
+    /// `held` are the listening sockets of the processes `all`. The first look saw this boot at `booted_at`.
+    pub(super) fn describe(
+        &self,
+        inside: &Inside,
+        record: &Record,
+        (all, held): (&[Process], &[(&Process, SocketAddr, bool)]),
+        booted_at: Duration,
+    ) -> BTreeMap<String, Seen> {
+        let has_restarts = self.units.values().any(|unit| unit.number("NRestarts") > 0);
+        let crashes = has_restarts.then(|| inside.enter().args(CRASHES.split(' ')).run().ok());
+        let crashes = crashes.flatten().unwrap_or_default();
+        let mut seen = BTreeMap::new();
+        for (name, unit) in &self.units {
+            let mut ports = Holders::new();
+            for (process, bound, _) in held.iter().filter(|(process, ..)| process.unit == *name) {
+                ports.entry(bound.port()).or_default().insert(process.id);
+            }
+            let own = all.iter().filter(|process| process.unit == *name);
+            let described = Seen {
+                state: state_of(unit),
+                has_run: unit.get("Type") != "oneshot"
+                    && Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"))
+                        > booted_at,
+                invocation: unit.get("InvocationID").to_owned(),
+                restarts: unit.number("NRestarts"),
+                is_cyclic: !crashes.lines().any(|id| id == unit.id()),
+                reload: unit.number("StateChangeTimestampMonotonic"),
+                processes: own.map(|process| process.id).collect(),
+                ports,
+                ..Seen::default()
+            };
+            seen.insert(name.clone(), described);
+        }
+        // While the manager of a user is expected but cannot tell, its units are neither forgotten nor restarted.
+        for name in record.keys() {
+            if matches!(Subject::parse(name), Subject::UserUnit(_, user) if self.units.contains_key(&format!("user@{user}.service")))
+            {
+                seen.entry(name.clone()).or_default();
+            }
+        }
+        seen
+    }
+}
+
+fn state_of(unit: &Unit) -> State {
+    match unit.state() {
+        _ if unit.is_active() => State::Active,
+        _ if !unit.is_loaded() => State::Gone,
+        // It is meant to run again and again.
+        _ if unit.get("SubState") == "auto-restart" && unit.get("Result") == "success" => {
+            State::Gone
+        }
+        _ if unit.number("Job") > 0 => State::Changing,
+        "failed" if units::has_failed_to_stop(unit) => State::Stopped,
+        "failed" => State::Failed,
+        "inactive" if unit.was_skipped() => State::Gone,
+        "inactive" if units::has_ended_by_itself(unit) => State::Ended,
+        "inactive" => State::Stopped,
+        _ => State::Changing,
+    }
+}
