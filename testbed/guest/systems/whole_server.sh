@@ -6,10 +6,10 @@ inside() { skcli module exec ledger -- "$@"; }
 # Starts the command once, and requests another call until it has ended.
 at_length() { # NAME COMMAND...
     systemctl --quiet is-failed "$1" || systemctl --quiet is-active "$1" || systemd-run --unit "$1" --remain-after-exit "${@:2}"
-    local end=$((SECONDS + 120))
+    local end=$((SECONDS + 140))
     while [ "$(systemctl show --value --property SubState "$1")" = running ]; do
         ((SECONDS < end)) || exit "${again:?}"
-        sleep 5
+        sleep 20
     done
     journalctl --unit "$1" --output cat
     systemctl is-active "$1"

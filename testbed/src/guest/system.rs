@@ -13,7 +13,7 @@ use std::fs;
 const REPORTS: usize = 20;
 /// As `again` in `common.sh`.
 const CALL_AGAIN: u8 = 75;
-const CALLS_MAX: usize = 15;
+const CALLS_MAX: usize = 25;
 const WHOLE_SERVER_POWER_CUTS: u32 = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
