@@ -168,6 +168,10 @@ impl Container {
         self.json["State"]["ExitCode"].as_i64().unwrap_or_default()
     }
 
+    pub(crate) fn has_run_out_of_memory(&self) -> bool {
+        self.json["State"]["OOMKilled"] == true
+    }
+
     pub(crate) fn process(&self) -> Option<u64> {
         self.json["State"]["Pid"].as_u64().filter(|it| *it > 0)
     }
@@ -200,7 +204,7 @@ impl Container {
         unix_s(&self.json["Created"])
     }
 
-    pub(super) fn started_unix_s(&self) -> i64 {
+    pub(crate) fn started_unix_s(&self) -> i64 {
         unix_s(&self.json["State"]["StartedAt"])
     }
 

@@ -18,33 +18,45 @@ use crate::compose::engine::Client;
 
 /// The unit that runs them. Its ports are theirs.
 pub(super) const ENGINE: &str = "docker.service";
-/// A container that is removed between the two commands fails the second one, which still prints the others.
-const INSPECT_ALL: &str = r#"ids=$(docker ps --all --quiet)
-    if [ -z "$ids" ]; then echo []; else docker container inspect $ids || true; fi"#;
+/// A call would start a Docker that was just stopped. A container that is removed meanwhile fails the inspection, which is then repeated.
+const INSPECT_ALL: &str = r#"systemctl --quiet is-active docker
+    inspect() { ids=$(docker ps --all --quiet) && if [ -z "$ids" ]; then json=[]; else json=$(docker container inspect $ids); fi; }
+    inspect || inspect; printf %s "$json""#;
+/// Prints the ID and the exit code of each container that has exited lately.
+const EXITS: &str = "docker events --since=3m --until=0s --filter=event=die --format={{.Actor.ID}}={{.Actor.Attributes.exitCode}}";
+/// The ends that a stop usually causes: an orderly one, and those by `SIGKILL` and `SIGTERM`.
+const EXIT_CODES_OF_STOP: [i64; 3] = [0, 137, 143];
+/// Docker has found the container dead at its own start, as after a power cut.
+const EXIT_CODE_OF_LOSS: i64 = 255;
 const QUERY_DEADLINE: Duration = Duration::from_secs(20);
 /// A container that runs for this long after a signal was not asked to stop.
 const STOP_MAX_S: i64 = 60;
 
-/// Docker takes any signal for a request to stop, also that of a reload. This has the running containers that have got one, and since when.
+/// The containers that have run since the module was started. Docker takes any signal for a request to stop, also that of a reload, so
+/// each has the time since which it has outlived one.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Signals(BTreeMap<String, i64>);
+pub(super) struct Signals(BTreeMap<String, Option<i64>>);
 
 impl Signals {
-    /// Withdraws the request of a container that has long outlived it, and has then exited as no stop would make it.
-    fn correct(&mut self, containers: &mut [Container], now_unix_s: i64) {
-        let before = std::mem::take(&mut self.0);
-        for container in containers
-            .iter_mut()
-            .filter(|container| container.is_stopped_on_request)
-        {
-            let running_since = container.is_active().then_some(now_unix_s);
-            let Some(since) = before.get(container.id()).copied().or(running_since) else {
-                continue;
-            };
-            self.0.insert(container.id().to_owned(), since);
-            container.is_stopped_on_request = container.finished_unix_s() - since < STOP_MAX_S
-                || [0, 137, 143].contains(&container.exit_code());
+    fn update(&mut self, containers: &[Container], now_unix_s: i64) {
+        self.0
+            .retain(|id, _| containers.iter().any(|container| container.id() == id));
+        for container in containers.iter().filter(|container| container.is_active()) {
+            let since = self.0.entry(container.id().to_owned()).or_default();
+            *since = container
+                .is_stopped_on_request
+                .then(|| since.unwrap_or(now_unix_s));
         }
+    }
+
+    /// Whether Docker's request to stop is certain to be one.
+    fn is_stopped(&self, container: &Container) -> bool {
+        let is_prompt = |since: i64| container.finished_unix_s() - since < STOP_MAX_S;
+        container.is_stopped_on_request
+            && self
+                .0
+                .get(container.id())
+                .is_some_and(|since| since.is_none_or(is_prompt))
     }
 }
 
@@ -63,11 +75,27 @@ pub(super) fn observe(
         json["HostnamePath"] = Value::from(path.to_string_lossy());
         Container::new(json.take())
     });
-    let mut tracked = Vec::from_iter(containers.filter(is_tracked));
-    signals.correct(&mut tracked, chrono::Utc::now().timestamp());
-    let described = tracked
-        .iter()
-        .map(|container| (key(container), describe(container, ready_unix_s)));
+    let tracked = Vec::from_iter(containers.filter(is_tracked));
+    signals.update(&tracked, chrono::Utc::now().timestamp());
+    let has_restarts = tracked.iter().any(|container| container.restarts() > 0);
+    let exits = has_restarts.then(|| {
+        inside
+            .enter()
+            .args(EXITS.split(' '))
+            .within(QUERY_DEADLINE)
+            .run()
+    });
+    let exits = exits.transpose()?.unwrap_or_default();
+    let described = tracked.iter().map(|container| {
+        let mut codes = exits
+            .lines()
+            .filter_map(|line| line.strip_prefix(container.id()));
+        let seen = Seen {
+            is_cyclic: codes.all(|code| code == "=0"),
+            ..describe(container, ready_unix_s, signals)
+        };
+        (key(container), seen)
+    });
     Ok(described.collect())
 }
 
@@ -113,25 +141,34 @@ fn is_service(container: &Container) -> bool {
 /// A job that a command waits for is the concern of that command.
 fn is_tracked(container: &Container) -> bool {
     !container.is_one_off()
-        && (is_service(container) || container.is_of_compose() || !container.is_attached())
+        && (container.is_always_restarted()
+            || container.is_of_compose()
+            || !container.is_attached())
 }
 
-fn describe(container: &Container, ready_unix_s: i64) -> Seen {
+fn describe(container: &Container, ready_unix_s: i64, signals: &Signals) -> Seen {
+    let is_job = !is_service(container) && !container.is_of_compose();
+    let is_lost = container.exit_code() == EXIT_CODE_OF_LOSS;
+    let is_like_stop =
+        EXIT_CODES_OF_STOP.contains(&container.exit_code()) && !container.has_run_out_of_memory();
+    let is_with_engine = container.finished_unix_s() <= ready_unix_s;
     let state = match container.status() {
         "running" | "paused" => State::Active,
         _ if !container.has_exited() => State::Changing,
-        _ if container.finished_unix_s() <= ready_unix_s => State::Interrupted,
-        _ if container.is_stopped_on_request => State::Gone,
-        _ if container.exit_code() == 0 && !is_service(container) => State::Gone,
+        _ if is_with_engine && is_lost => State::Interrupted,
+        _ if signals.is_stopped(container) && !container.has_run_out_of_memory() => State::Gone,
+        _ if is_with_engine && (is_like_stop || !is_job) => State::Interrupted,
+        _ if container.is_stopped_on_request && is_like_stop => State::Gone,
+        _ if container.exit_code() == 0 => State::Ended,
         _ => State::Failed,
     };
     let ports = container.ports().into_iter();
     Seen {
         state,
-        has_run: is_service(container),
-        is_job: !is_service(container) && !container.is_of_compose(),
+        has_run: is_service(container) && !container.is_stopped_on_request,
+        is_left_failed: is_job || container.is_stopped_on_request,
         is_unhealthy: container.status() == "running" && container.health() == "unhealthy",
-        invocation: container.id().to_owned(),
+        invocation: format!("{} {}", container.id(), container.started_unix_s()),
         restarts: container.restarts(),
         ports: ports
             .filter(|_| container.status() == "running")
@@ -157,46 +194,31 @@ mod tests {
         }))
     }
 
+    /// Each row has the states without a signal, after a stop, and long after a reload.
     #[test]
     fn an_exit_is_a_failure_unless_it_was_requested_or_ends_a_job() {
-        use State::{Active, Changing, Failed, Gone, Interrupted};
+        use State::{Active, Changing, Ended, Failed, Gone, Interrupted};
         for (status, exit_code, finished_unix_s, policy, expected) in [
-            ("running", 0, 0, "no", [Active, Active]),
-            ("restarting", 1, 110, "always", [Changing, Changing]),
-            ("exited", 1, 110, "no", [Failed, Gone]),
-            ("exited", 0, 110, "no", [Gone, Gone]),
-            ("exited", 0, 110, "always", [Failed, Gone]),
-            ("exited", 255, 100, "no", [Interrupted, Interrupted]),
-            ("exited", 0, 90, "no", [Interrupted, Interrupted]),
+            ("running", 0, 0, "no", [Active; 3]),
+            ("restarting", 1, 110, "always", [Changing; 3]),
+            ("exited", 1, 110, "always", [Failed, Gone, Failed]),
+            ("exited", 143, 110, "no", [Failed, Gone, Gone]),
+            ("exited", 0, 110, "no", [Ended, Gone, Gone]),
+            ("exited", 255, 100, "no", [Interrupted; 3]),
+            ("exited", 0, 90, "no", [Interrupted, Gone, Interrupted]),
+            ("exited", 1, 90, "always", [Interrupted, Gone, Interrupted]),
+            ("exited", 1, 90, "no", [Failed, Gone, Failed]),
         ] {
-            let mut container = container(status, exit_code, finished_unix_s, policy);
-            let states = [false, true].map(|is_requested| {
-                container.is_stopped_on_request = is_requested;
-                describe(&container, READY).state
+            let states = [[false, false], [false, true], [true, true]].map(|[before, after]| {
+                let (mut signals, mut running) =
+                    (Signals::default(), container("running", 0, 0, policy));
+                running.is_stopped_on_request = before;
+                signals.update(&[running], 0);
+                let mut container = container(status, exit_code, finished_unix_s, policy);
+                container.is_stopped_on_request = after;
+                describe(&container, READY, &signals).state
             });
             assert_eq!(states, expected, "{status} {exit_code} {policy}");
-        }
-    }
-
-    #[test]
-    fn a_crash_long_after_a_signal_was_not_requested() {
-        for (exit_code, finished_unix_s, is_requested) in
-            [(1, 210, true), (1, 900, false), (143, 900, true)]
-        {
-            let mut signals = Signals::default();
-            let mut look = |mut container: Container, now_unix_s| {
-                container.is_stopped_on_request = true;
-                signals.correct(std::slice::from_mut(&mut container), now_unix_s);
-                container.is_stopped_on_request
-            };
-            look(container("running", 0, 0, "always"), 200);
-            assert_eq!(
-                look(
-                    container("exited", exit_code, finished_unix_s, "always"),
-                    1000
-                ),
-                is_requested
-            );
         }
     }
 }

@@ -22,6 +22,7 @@ use super::health::{Record, State};
 use super::network::Lan;
 use super::plan::{Exceptions, Server, is_moving};
 use super::runtime::{self, BOOT_SCRIPT, Inside, Life};
+use super::services::Crashes;
 use super::units::{self, Census, Place};
 use super::{System, below, containers, observation};
 use crate::error::{Context as _, Error, Result};
@@ -176,7 +177,11 @@ impl AdoptSystem {
             stopped: Vec::new(),
             expected: Vec::new(),
             containers: Vec::new(),
-            firewall: firewall::duties(),
+            // The rules may be those of a unit that stays with the host.
+            firewall: match self.exceptions.units.is_empty() {
+                true => firewall::duties(),
+                false => BTreeSet::new(),
+            },
             directories: Vec::new(),
             profile: Profile::default(),
             copied_unix_s: 0,
@@ -412,8 +417,8 @@ struct Finding {
     lacks: Vec<String>,
     /// Whether that is unlikely to change.
     has_failure: bool,
-    /// Each expected unit and container, with the number of its automatic restarts.
-    starts: Vec<(String, u64)>,
+    /// Each expected unit and container, with a text that is different for each start.
+    starts: Vec<(String, String)>,
 }
 
 impl System {
@@ -428,13 +433,14 @@ impl System {
     }
 
     fn compare(&self, conversion: &Conversion) -> Result<Finding> {
-        let systemctl = runtime::enter(&self.module)?.arg("systemctl");
+        let inside = Inside::of(&self.module)?;
         let arguments = [&["--".to_owned()], &conversion.expected[..]].concat();
-        let mut finding = Finding::default();
-        for unit in units::show(systemctl, &arguments)? {
+        let units = units::show(inside.enter().arg("systemctl"), &arguments)?;
+        let (mut finding, crashes) = (Finding::default(), Crashes::among(&inside, units.iter()));
+        for unit in units.iter().filter(|unit| !crashes.is_cyclic(unit)) {
             finding
                 .starts
-                .push((unit.id().to_owned(), unit.number("NRestarts")));
+                .push((unit.id().to_owned(), unit.get("InvocationID").to_owned()));
             // A job that has nothing to do in a container is no loss.
             if !(unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot") {
                 finding
@@ -444,20 +450,19 @@ impl System {
             }
         }
         if finding.lacks.is_empty() && !conversion.containers.is_empty() {
-            let all = containers::observe(
-                &Inside::of(&self.module)?,
-                conversion.copied_unix_s,
-                &mut Signals::default(),
-            )?;
-            // One that is gone has finished its job.
+            let all =
+                containers::observe(&inside, conversion.copied_unix_s, &mut Signals::default())?;
+            // One that has ended has finished its job.
             for (name, seen) in all.into_iter().filter(|(name, seen)| {
-                conversion.containers.contains(name) && seen.state != State::Gone
+                conversion.containers.contains(name)
+                    && seen.state != State::Ended
+                    && !(seen.restarts > 0 && seen.is_cyclic)
             }) {
                 finding
                     .lacks
                     .extend((seen.state != State::Active).then(|| format!("{name} does not run")));
                 finding.has_failure |= seen.state == State::Failed;
-                finding.starts.push((name, seen.restarts));
+                finding.starts.push((name, seen.invocation));
             }
         }
         if finding.lacks.is_empty() {

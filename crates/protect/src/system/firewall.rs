@@ -66,7 +66,12 @@ fn duties_in(listing: &str) -> BTreeSet<Duty> {
         let is_of_service = OF_SERVICES
             .iter()
             .any(|word| line.contains(word) || table.contains(word));
-        if !is_of_service && words.iter().any(|word| targets.contains(word)) {
+        // Docker adds a rule for the packets that a container sends to itself.
+        let mut addresses = words.iter().filter(|word| word.contains('.'));
+        let is_hairpin = addresses
+            .next()
+            .is_some_and(|first| addresses.next() == Some(first));
+        if !is_of_service && !is_hairpin && words.iter().any(|word| targets.contains(word)) {
             duties.insert(duty);
         }
     }
@@ -96,6 +101,10 @@ fn only_the_rules_of_the_administrator_count() {
         (
             chain("office", "prerouting", "\ntcp dport 81 redirect to :8080"),
             Some(Duty::Nat),
+        ),
+        (
+            "-A POSTROUTING -s 172.17.0.2/32 -d 172.17.0.2/32 -j MASQUERADE".to_owned(),
+            None,
         ),
         (chain("office", "forward", "policy drop;"), None),
         (chain("f2b-table", "input", "\ntcp dport 22 reject"), None),

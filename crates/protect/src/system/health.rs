@@ -46,8 +46,8 @@ pub(super) struct Seen {
     pub(super) state: State,
     /// Whether it has been active since the boot, even if no look saw that.
     pub(super) has_run: bool,
-    /// It may have done a part of its work, so a failure is not repaired.
-    pub(super) is_job: bool,
+    /// A failure is not repaired, because it may be a job that has done a part of its work, or may have been stopped on purpose.
+    pub(super) is_left_failed: bool,
     /// It fails its own health check.
     pub(super) is_unhealthy: bool,
     /// Different for each start.
@@ -191,7 +191,7 @@ impl History {
                 self.invocation.clear();
                 return (
                     Some(Problem::Down),
-                    seen.state != State::Failed || !seen.is_job,
+                    seen.state != State::Failed || !seen.is_left_failed,
                 );
             }
             State::Active => self.may_be_stopped = true,

@@ -11,7 +11,7 @@ use super::conversion::{Conversion, STATE, Stage};
 use super::files::{Entry, Files, Mounts, Uses};
 use super::network::{self, Lan};
 use super::runtime::{self, CheckSystemHost};
-use super::sessions::is_scope_of_service;
+use super::sessions::{is_scope_of_service, listens_for_others};
 use super::units::{Census, Place, is_tracked};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
@@ -484,11 +484,11 @@ fn require_no_device(process: &Process) -> Result<()> {
     Ok(())
 }
 
-/// A boot would not start it, so it would be missing inside. The ports of SSH belong to the forwardings of a login.
+/// A boot would not start it, so it would be missing inside.
 fn require_no_port(process: &Process) -> Result<()> {
     let listeners = processes::listeners([process]);
     let port = listeners.first().map(|(bound, _)| bound.port());
-    match port.filter(|_| !process.name.starts_with("ssh")) {
+    match port.filter(|_| !listens_for_others(process)) {
         Some(port) => Err(Error::new(
             format!(
                 "{} listens on port {port}, but no service starts it",

@@ -117,9 +117,7 @@ impl Services {
         let is_unmanaged = process.unit.is_empty()
             && !sessions::is_scope_of_service(root, &process.control_groups());
         (is_of_login || is_unmanaged || self.transient.contains(&process.unit))
-            && !["ssh", "systemd"]
-                .iter()
-                .any(|start| process.name.starts_with(start))
+            && !sessions::listens_for_others(process)
     }
 
     /// `held` are the listening sockets of the processes `all`. The first look saw this boot at `booted_at`.
@@ -130,9 +128,7 @@ impl Services {
         (all, held): (&[Process], &[(&Process, SocketAddr, bool)]),
         booted_at: Duration,
     ) -> BTreeMap<String, Seen> {
-        let has_restarts = self.units.values().any(|unit| unit.number("NRestarts") > 0);
-        let crashes = has_restarts.then(|| inside.enter().args(CRASHES.split(' ')).run().ok());
-        let crashes = crashes.flatten().unwrap_or_default();
+        let crashes = Crashes::among(inside, self.units.values());
         let mut seen = BTreeMap::new();
         for (name, unit) in &self.units {
             let mut ports = Holders::new();
@@ -147,7 +143,7 @@ impl Services {
                         > booted_at,
                 invocation: unit.get("InvocationID").to_owned(),
                 restarts: unit.number("NRestarts"),
-                is_cyclic: !crashes.lines().any(|id| id == unit.id()),
+                is_cyclic: crashes.is_cyclic(unit),
                 reload: unit.number("StateChangeTimestampMonotonic"),
                 processes: own.map(|process| process.id).collect(),
                 ports,
@@ -166,14 +162,32 @@ impl Services {
     }
 }
 
+/// The units that have failed lately.
+pub(super) struct Crashes(String);
+
+impl Crashes {
+    pub(super) fn among<'a>(inside: &Inside, mut units: impl Iterator<Item = &'a Unit>) -> Crashes {
+        let has_restarts = units.any(|unit| unit.number("NRestarts") > 0);
+        let listed = has_restarts.then(|| inside.enter().args(CRASHES.split(' ')).run().ok());
+        Crashes(listed.flatten().unwrap_or_default())
+    }
+
+    /// Whether `unit` is meant to run again and again.
+    pub(super) fn is_cyclic(&self, unit: &Unit) -> bool {
+        is_between_runs(unit)
+            || unit.number("NRestarts") > 0 && !self.0.lines().any(|id| id == unit.id())
+    }
+}
+
+fn is_between_runs(unit: &Unit) -> bool {
+    unit.get("SubState") == "auto-restart" && unit.get("Result") == "success"
+}
+
 fn state_of(unit: &Unit) -> State {
     match unit.state() {
         _ if unit.is_active() => State::Active,
         _ if !unit.is_loaded() => State::Gone,
-        // It is meant to run again and again.
-        _ if unit.get("SubState") == "auto-restart" && unit.get("Result") == "success" => {
-            State::Gone
-        }
+        _ if is_between_runs(unit) => State::Ended,
         _ if unit.number("Job") > 0 => State::Changing,
         "failed" if units::has_failed_to_stop(unit) => State::Stopped,
         "failed" => State::Failed,

@@ -33,6 +33,13 @@ pub(super) fn is_scope_of_service(root: &Path, groups: &str) -> bool {
         || session_of_service(root, groups).is_some()
 }
 
+/// Whether its ports need no service: the forwardings of an SSH login, the sockets of systemd, and the name server that Podman starts.
+pub(super) fn listens_for_others(process: &Process) -> bool {
+    ["aardvark-dns", "ssh", "systemd"]
+        .iter()
+        .any(|start| process.name.starts_with(start))
+}
+
 /// Gives each such daemon of the system in `root` to the one of `units` that has started it.
 pub(super) fn adopt(root: &Path, processes: &mut [Process], units: &[Unit]) {
     let script = |unit: &Unit| {

@@ -129,9 +129,7 @@ impl Census {
                 Place::Both => is_share || is_listed(unit, OF_BOTH) && unit.is_enabled(),
                 Place::Host => false,
             };
-            // It runs in cycles, or crashes on the server too.
-            let is_restless = unit.number("NRestarts") > 1 && unit.get("Restart") == "always";
-            is_needed && unit.is_active() && is_tracked(unit) && !is_restless
+            is_needed && unit.is_active() && is_tracked(unit)
         };
         let expected = self.0.iter().filter(is_expected);
         expected.map(|(unit, _)| unit.id().to_owned()).collect()

@@ -240,7 +240,7 @@ fn regression_a_script_that_has_lost_its_daemon_is_reported() {
 #[test]
 fn a_job_starts_after_a_failover_but_is_not_repeated_after_a_failure() {
     let job = |its| Seen {
-        is_job: true,
+        is_left_failed: true,
         ..state(its)
     };
     let mut watch = Watch::new();

@@ -19,6 +19,7 @@ fn docker_runs_inside() {
         IMAGE,
         &start("early", 8001, "no"),
         "docker run --detach --name worker web sleep 1d",
+        "docker run --detach --restart always --name cycle web sleep 11",
     ];
     let pair = Pair::of_office(
         "docker.io docker-cli iptables busybox-static",
@@ -53,12 +54,22 @@ fn docker_runs_inside() {
     );
     pair.until_client("curl -fsm 2 10.77.1.100:8001/page");
     pair.wait_healthy();
+    pair.until(
+        "s1",
+        &format!("[ $({INSIDE} docker inspect --format '{{{{.RestartCount}}}}' cycle) -gt 3 ]"),
+    );
+    pair.wait_healthy();
     // Docker takes this reload for a request to stop.
-    pair.inside("s1", "docker kill --signal HUP early; sync -f /");
-    pair.run("s1", "skcli module verify office");
+    pair.inside("s1", "docker kill --signal HUP early");
+    pair.run(
+        "s1",
+        "skcli module verify office; skcli module restart office --wait 60",
+    );
+    pair.until_client("curl -fsm 2 10.77.1.100:8001/page");
+    pair.wait_healthy();
 
     pair.cut("s1");
     pair.until_client("curl -fsm 2 10.77.1.100:8001/page | grep early && curl -fsm 2 10.77.1.100:8002/page | grep late");
-    pair.until("s2", &format!("{INSIDE} docker ps --format '{{{{.Names}}}}' | sort | xargs | grep -x 'early late worker'"));
+    pair.until("s2", &format!("{INSIDE} docker ps --format '{{{{.Names}}}}' | grep -v cycle | sort | xargs | grep -x 'early late worker'"));
     pair.inside("s2", "docker info | grep 'Storage Driver: overlay'; for name in early late; do docker exec $name sh -ec 'grep text /renamed; [ ! -e /motto ]'; done");
 }

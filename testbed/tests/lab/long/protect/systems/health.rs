@@ -60,7 +60,12 @@ fn regression_failures_that_systemd_misses_are_reported() {
         "worker.service keeps restarting",
         "wrapper.service does not run",
     ]);
-    pair.run("s1", "! grep cycle /tmp/status");
+    pair.run(
+        "s1",
+        &format!(
+            "[ $({INSIDE} systemctl show -P NRestarts cycle) -gt 3 ]; ! grep cycle /tmp/status"
+        ),
+    );
     pair.inside(
         "s1",
         "systemctl stop manual; [ $(wc -l </root/invoices) = 1 ]; rm /run/poison; pkill -CONT -f /opt/opaqu[e]; systemctl restart vendor worker wrapper",
