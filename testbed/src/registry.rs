@@ -524,7 +524,7 @@ macro_rules! scenarios {
             ufw: "PostgreSQL with an AppArmor profile, and a farm, under ufw",
                 System(Workload::DatabaseAndFarm), 1 x 400 s;
             whole_server: "a whole server with a kernel package, GRUB, LVM and AppArmor",
-                System(Workload::WholeServer), 1 x 3600 s;
+                System(Workload::WholeServer), 1 x 5400 s;
             selinux_protect: "the distribution's PostgreSQL, confined by SELinux",
                 System(Workload::Database), 1 x 400 s;
             selinux_template: "the template postgresql under SELinux, with the rule that the manual recommends",

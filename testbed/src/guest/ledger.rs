@@ -95,8 +95,9 @@ impl Ledger {
             .await??;
             Ok(rows.iter().map(|row| row.get(0)).collect::<BTreeSet<i64>>())
         };
+        // The load may continue meanwhile.
+        let acknowledged = self.acknowledged.lock().clone();
         let present = until("reading the rows", || as_client(guests, read()))?;
-        let acknowledged = self.acknowledged.lock();
         let lost = acknowledged
             .iter()
             .filter(|mark| !present.contains(mark))

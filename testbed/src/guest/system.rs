@@ -74,7 +74,12 @@ impl System {
     pub(super) fn round(self, mirror: &Mirror<'_>, ledger: &Ledger) -> anyhow::Result<String> {
         if self.workload != Workload::Machine {
             return power::round(
-                |_, _, _| self.faults(mirror, || ledger.wait_commits()),
+                |_, _, _| {
+                    self.faults(mirror, || {
+                        ledger.wait_commits()?;
+                        ledger.audit(mirror.guests).map(drop)
+                    })
+                },
                 mirror,
                 ledger,
             );
@@ -133,7 +138,24 @@ impl System {
             anyhow::Ok(roles)
         };
 
-        let roles = recover("the installation")?;
+        let cut = |primary: Guest<'_>, secondary: Guest<'_>, waits: bool| {
+            primary.suffer(Fault::PowerCut)?;
+            if waits {
+                wait_served_by(&[secondary])?;
+            }
+            primary.power_on()?;
+            // The daemon starts after the container engine, which can be two minutes into an emulated boot.
+            primary.wait_booted()?;
+            primary.exec("systemctl is-system-running --wait").map(drop)
+        };
+        let is_whole = self.workload == Workload::WholeServer;
+
+        let mut roles = recover("the installation")?;
+        for number in (1..=WHOLE_SERVER_POWER_CUTS).filter(|_| is_whole) {
+            cut(roles.primary, roles.secondary, false)?;
+            mirror.wait_leading(roles.secondary)?;
+            roles = recover(&format!("power cut {number}"))?;
+        }
         self.call(roles.primary, "maintain")?;
         self.call(roles.primary, "finish_maintenance")?;
 
@@ -147,23 +169,13 @@ impl System {
             .primary
             .run("systemctl kill --kill-who=main -s CONT sidekick")?;
 
-        let mut roles = recover("the fencing")?;
-        let (power_cuts, reboots) = match self.workload {
-            Workload::WholeServer => (WHOLE_SERVER_POWER_CUTS, 2),
-            _ => (1, 1),
-        };
+        let roles = recover("the fencing")?;
         // The engine must remember its container, or no restart policy applies at the boot.
         roles.primary.run("sync -f /")?;
-        for number in 1..=power_cuts {
-            roles.primary.suffer(Fault::PowerCut)?;
-            wait_served_by(&[roles.secondary])?;
-            roles.primary.power_on()?;
-            // The daemon starts after the container engine, which can be two minutes into an emulated boot.
-            roles.primary.wait_booted()?;
-            roles.primary.exec("systemctl is-system-running --wait")?;
-            roles = recover(&format!("power cut {number}"))?;
-        }
-        for _ in 0..reboots {
+        cut(roles.primary, roles.secondary, true)?;
+
+        let mut roles = recover("the power cut")?;
+        for _ in 0..if is_whole { 2 } else { 1 } {
             boot::verify_handover(mirror, roles, Fault::Reboot)?;
             roles = recover("the reboot")?;
         }
