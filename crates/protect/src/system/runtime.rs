@@ -288,7 +288,7 @@ impl Inside {
         first.ok_or_else(|| {
             Error::new(
                 "the system does not run on this server",
-                format!("skcli module state {module}"),
+                format!("skcli module status {module}"),
             )
         })
     }
