@@ -4,6 +4,7 @@
 #   prepare            on both servers, once; prepare_witness on the witness
 #   create_application on s1: what exists before Sidekick protects it
 #   install_module     on s1: starts the module `ledger`, with its data below /srv/ledger
+#   upgrade            on s1: maintenance that would take too long while clients load an emulated processor
 #   maintain           on the primary: what an administrator or a package upgrade does to this system
 #   finish_maintenance on the same server, if that takes longer than one command may
 #   verify_primary     after each fault: the system is active, and the application runs under it
@@ -19,6 +20,10 @@ prepare_witness() { :; }
 create_application() { :; }
 
 edit_module() { :; }
+
+upgrade() { :; }
+
+maintain() { :; }
 
 finish_maintenance() { :; }
 

@@ -23,9 +23,8 @@ prepare() {
     sed -i s,/dev/vdb,/dev/data/srv, /etc/fstab
     systemctl daemon-reload
     mount /srv
-    # With all drivers, an initial RAM disk takes ten minutes under emulation.
-    printf '%s\n' MODULES=list COMPRESSLEVEL=1 >/etc/initramfs-tools/conf.d/small
-    find /boot -type f -exec md5sum {} + >/root/boot.md5
+    grub-install /dev/vda
+    update-grub
     # The scenario compares the copies there.
     ln -s sidekick-systems/ledger /srv/ledger
 }
@@ -43,7 +42,7 @@ install_module() {
     at_length conversion skcli protect --whole-server --name ledger --address "${address:?}" --without lab-command --local /vagrant --yes
 }
 
-maintain() {
+upgrade() {
     # shellcheck disable=SC2016 # the shell inside expands it
     inside test ! -e /var/cache/upgrade || at_length upgrade skcli module exec ledger -- sh -ec 'cd /var/cache/upgrade
         DEBIAN_FRONTEND=noninteractive apt -c apt.conf --yes --no-download --no-install-recommends full-upgrade $(cat packages); rm -r "$PWD"; sync /var/cache'
@@ -53,9 +52,5 @@ verify_primary() {
     systemctl is-active apparmor
     inside pgrep -x postgres
     [ -z "$(inside dpkg --audit)" ]
-}
-
-# The guests do not boot through GRUB, so a change of the host's files would go unnoticed.
-finish_maintenance() {
-    md5sum --quiet --check /root/boot.md5
+    grep BOOT_IMAGE=/boot/vmlinuz /proc/cmdline
 }

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 const MAKE_DEADLINE: Duration = Duration::from_secs(3600);
 pub(super) const NSPAWN_TOOLS: [&str; 4] = ["systemd-nspawn", "mmdebstrap", "bindfs", "curl"];
-const QEMU_TOOLS: [&str; 10] = [
+const QEMU_TOOLS: [&str; 11] = [
     "setfattr",
+    "sfdisk",
     "qemu-system-x86_64",
     "nbdkit",
     "mmdebstrap",
@@ -43,11 +44,12 @@ pub(super) enum Kernel {
 }
 
 impl Kernel {
-    pub(super) fn part(self) -> &'static str {
+    /// The number of the release, which ends the names of its parts.
+    pub(super) fn release(self) -> u8 {
         match self {
-            Kernel::Debian11 => "kernel-11",
-            Kernel::Debian12 => "kernel-12",
-            Kernel::Debian13 => "kernel-13",
+            Kernel::Debian11 => 11,
+            Kernel::Debian12 => 12,
+            Kernel::Debian13 => 13,
         }
     }
 
@@ -76,7 +78,7 @@ pub enum Image {
     Applications,
     /// Debian 13, with Docker and Podman in its repository
     Engines,
-    /// Debian 13, with what a whole server needs, Docker and some office applications in its repository
+    /// Debian 13, with what a whole server needs, Docker, Podman and some office applications in its repository
     Whole,
     /// Debian 13, with libvirt and QEMU in its repository
     Vm,

@@ -24,13 +24,18 @@ const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 const KERNEL_OPTIONS: &str = "console=ttyS0 quiet panic=1 net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check \
     tsc=reliable init_on_alloc=0 norandmaps nowatchdog systemd.service_watchdogs=0";
 
+/// How the guests boot. Each path is the directory of a part.
+#[derive(Debug, Serialize, Deserialize)]
+enum Boot {
+    /// All have the same disks, and QEMU loads their kernel.
+    Direct { disks: PathBuf, kernel: PathBuf },
+    /// GRUB loads it from their disks. Only s1 has applications, and the others have another release of Debian.
+    Grub { first: PathBuf, others: PathBuf },
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Qemu {
-    disks: PathBuf,
-    kernel: PathBuf,
-    /// If the server s2 has another kernel.
-    #[serde(default)]
-    second_kernel: Option<PathBuf>,
+    boot: Boot,
     pub(super) has_kvm: bool,
     /// Otherwise the kernel uses AppArmor.
     #[serde(default)]
@@ -42,23 +47,59 @@ pub(super) struct Qemu {
 
 impl Qemu {
     pub(super) fn new(is_whole: bool, kernel: Kernel, has_selinux: bool) -> anyhow::Result<Qemu> {
+        let part = |name, kernel: Kernel| image::cached(&format!("{name}-{}", kernel.release()));
         Ok(Qemu {
-            disks: image::cached(if is_whole { "root-whole" } else { "root" })?,
-            kernel: image::cached(kernel.part())?,
-            second_kernel: is_whole
-                .then(|| image::cached(kernel.other().part()))
-                .transpose()?,
+            boot: match is_whole {
+                true => Boot::Grub {
+                    first: part("server", kernel)?,
+                    others: part("standby", kernel.other())?,
+                },
+                false => Boot::Direct {
+                    disks: image::cached("root")?,
+                    kernel: part("kernel", kernel)?,
+                },
+            },
             has_kvm: has_kvm(),
             has_selinux,
             drops_foreign_frames: is_whole,
         })
     }
+
+    /// Comes after the other disks, because the guest finds them in this order.
+    fn add_boot(&self, guest: Guest<'_>, qemu: &mut Command) {
+        let (name, lan1, lan2) = (guest.name(), guest.address(1), guest.address(2));
+        let security = if self.has_selinux {
+            "security=selinux enforcing=1"
+        } else {
+            "selinux=0"
+        };
+        let options = format!("{KERNEL_OPTIONS} {security} systemd.hostname={name}");
+        match &self.boot {
+            Boot::Direct { kernel, .. } => {
+                qemu.arg("-kernel").arg(kernel.join("kernel"));
+                qemu.arg("-initrd").arg(kernel.join("initrd"));
+                qemu.args(["-append", &format!("{options} lan1={lan1} lan2={lan2}")]);
+                add_read_only_disk(&kernel.join("modules"), qemu);
+            }
+            Boot::Grub { .. } => {
+                let card = |name, address| format!("ip={address}:::255.255.255.0::{name}:none");
+                let cards = [card("eth0", lan1), card("eth1", lan2)].join(" ");
+                // systemd reads each `ip=`. The initial RAM disk, which has no driver for the cards, reads only the last.
+                let serial = format!("type=1,serial={options} {cards} ip=off");
+                qemu.args(["-smbios", &serial]);
+            }
+        }
+    }
 }
 
 impl Hardware for Qemu {
     fn assemble(&self, guest: Guest<'_>) -> anyhow::Result<()> {
+        let disks = match &self.boot {
+            Boot::Grub { first, .. } if guest.name() == "s1" => first,
+            Boot::Grub { others: disks, .. } | Boot::Direct { disks, .. } => disks,
+        };
         for disk in Disk::both_of(guest) {
-            disk.make(&self.disks)?;
+            disk.make(disks)?;
         }
         for lan in LANS {
             let (port, bridge) = (lab::port(guest.name(), lan), format!("br{lan}"));
@@ -114,23 +155,11 @@ impl Hardware for Qemu {
             ]);
         }
         qemu.arg("-pidfile").arg(guest.file("pid"));
-        let own = self.second_kernel.as_ref().filter(|_| guest.name() == "s2");
-        let kernel = own.unwrap_or(&self.kernel);
-        qemu.arg("-kernel").arg(kernel.join("kernel"));
-        qemu.arg("-initrd").arg(kernel.join("initrd"));
-        let (name, lan1, lan2) = (guest.name(), guest.address(1), guest.address(2));
-        let security = if self.has_selinux {
-            "security=selinux enforcing=1"
-        } else {
-            "selinux=0"
-        };
-        qemu.arg("-append").arg(format!(
-            "{KERNEL_OPTIONS} {security} systemd.hostname={name} lan1={lan1} lan2={lan2}"
-        ));
         for disk in Disk::both_of(guest) {
             qemu.arg("-drive").arg(disk.power_on()?);
         }
-        add_devices(guest, kernel, &mut qemu);
+        add_devices(guest, &mut qemu);
+        self.add_boot(guest, &mut qemu);
         succeed(&mut qemu).map(drop)
     }
 
@@ -166,19 +195,20 @@ impl Hardware for Qemu {
     }
 }
 
-fn add_devices(guest: Guest<'_>, kernel: &Path, qemu: &mut Command) {
+fn add_read_only_disk(image: &Path, qemu: &mut Command) {
+    qemu.arg("-drive").arg(format!(
+        "file={},format=raw,if=virtio,readonly=on",
+        image.display()
+    ));
+}
+
+fn add_devices(guest: Guest<'_>, qemu: &mut Command) {
     let console = format!(
         "file,id=console,append=on,path={}",
         guest.file("console").display()
     );
     qemu.args(["-chardev", &console, "-serial", "chardev:console"]);
-    let package = guest.lab.directory.join(image::PACKAGE_DISK);
-    for disk in [package, kernel.join("modules")] {
-        qemu.arg("-drive").arg(format!(
-            "file={},format=raw,if=virtio,readonly=on",
-            disk.display()
-        ));
-    }
+    add_read_only_disk(&guest.lab.directory.join(image::PACKAGE_DISK), qemu);
     for lan in LANS {
         let (port, mac) = (lab::port(guest.name(), lan), mac_address(guest, lan));
         qemu.arg("-netdev").arg(format!(

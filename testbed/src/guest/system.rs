@@ -60,6 +60,7 @@ impl System {
             })?;
             self.call(first, "create_application")?;
             self.call(first, "install_module")?;
+            self.call(first, "upgrade")?;
             if self.workload == Workload::DatabaseAndFarm {
                 provision::start(guests, &kernel::farm()?)?;
             }
@@ -150,12 +151,7 @@ impl System {
         };
         let is_whole = self.workload == Workload::WholeServer;
 
-        let mut roles = recover("the installation")?;
-        for number in (1..=WHOLE_SERVER_POWER_CUTS).filter(|_| is_whole) {
-            cut(roles.primary, roles.secondary, false)?;
-            mirror.wait_leading(roles.secondary)?;
-            roles = recover(&format!("power cut {number}"))?;
-        }
+        let roles = recover("the installation")?;
         self.call(roles.primary, "maintain")?;
         self.call(roles.primary, "finish_maintenance")?;
 
@@ -178,6 +174,11 @@ impl System {
         for _ in 0..if is_whole { 2 } else { 1 } {
             boot::verify_handover(mirror, roles, Fault::Reboot)?;
             roles = recover("the reboot")?;
+        }
+        for number in (1..=WHOLE_SERVER_POWER_CUTS).filter(|_| is_whole) {
+            cut(roles.primary, roles.secondary, false)?;
+            mirror.wait_leading(roles.secondary)?;
+            roles = recover(&format!("power cut {number}"))?;
         }
         Ok(())
     }
