@@ -12,8 +12,9 @@ const BOOT_MAX: Duration = Duration::from_secs(8);
 const SETUP: &str = "runuser -u postgres -- pgbench -qi -s 50";
 /// The stop must not grow with the number or the size of the files.
 const MAIL: &str = "mkdir /srv/mail; cd /srv/mail; head -c 100000000 /dev/zero | split -a 6 -b 1000; head -c 3G /dev/zero >attachments";
-/// After a start, PostgreSQL vacuums and journald writes for a while.
-const SETTLING: Duration = Duration::from_secs(90);
+/// Does now what PostgreSQL and journald would write in the first minutes after a start.
+const SETTLE: &str = "runuser -u postgres -- sh -ec 'vacuumdb --quiet --all --analyze; psql -qc checkpoint'; journalctl --sync; sync -f /";
+const IDLE_MINUTES: usize = 3;
 const BENCH: &str = "runuser -u postgres -- pgbench -n -c 8 -T 10 | awk '/^tps/ { print $3 }'";
 const RECEIVED: &str =
     "cat /sys/class/net/lan?/statistics/rx_bytes | awk '{ sum += $1 } END { print sum }'";
@@ -48,11 +49,17 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
     service.run("s1", "skcli protect postgresql --address 10.77.1.100 --yes");
     let received =
         || [&whole, &service].map(|pair| number(pair.run("s2", RECEIVED)) / f64::from(1 << 20));
-    std::thread::sleep(SETTLING);
-    let before = received();
-    std::thread::sleep(Duration::from_secs(60));
-    let after = received();
-    let [idle_mib, service_mib] = [0, 1].map(|index| after[index] - before[index]);
+    whole.inside("s1", SETTLE);
+    service.run("s1", SETTLE);
+    let minute = |_| {
+        let before = received();
+        std::thread::sleep(Duration::from_secs(60));
+        let after = received();
+        (after[0] - before[0], after[1] - before[1])
+    };
+    let (of_system, of_service): (Vec<_>, Vec<_>) = (0..IDLE_MINUTES).map(minute).unzip();
+    println!("the idle system sends {of_system:.2?} MiB in consecutive minutes");
+    let (idle_mib, service_mib) = (median(of_system), median(of_service));
     let round = |_| {
         (
             number(whole.inside("s1", BENCH)),
