@@ -2,9 +2,11 @@
 
 mod containers;
 pub mod conversion;
+mod dependents;
 mod files;
 mod firewall;
 mod health;
+mod journal;
 mod network;
 pub mod observation;
 pub mod plan;
@@ -16,7 +18,9 @@ mod subject;
 mod units;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 /// In each replicated directory, this one has the files that the system sees.
@@ -69,6 +73,16 @@ fn unit_of(module: &str) -> String {
 /// Whether this unit of a host runs a system.
 pub(crate) fn is_unit(name: &str) -> bool {
     name.starts_with(PREFIX)
+}
+
+/// The clock of the times that systemd shows.
+fn monotonic() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
+}
+
+/// The wall-clock time of a past moment of [`monotonic`].
+fn unix_s_of(moment: Duration) -> i64 {
+    (chrono::Utc::now() - monotonic().saturating_sub(moment)).timestamp()
 }
 
 /// Where the absolute `path` of a system is, if `top` is its root directory.

@@ -1,4 +1,4 @@
-//! Presents the containers of Docker in a system to the health check, which treats them like units.
+//! Presents the containers of Docker and Podman in a system to the health check, which treats them like units.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,23 +7,28 @@ use module::Engine;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::below;
-use super::health::{Seen, State};
+use super::health::{Record, Seen, State};
 use super::runtime::Inside;
-use super::subject::Subject;
-use super::units::{Census, Place};
+use super::services::Services;
+use super::subject::{Manager, Subject};
+use super::{below, unix_s_of};
 use crate::Result;
 use crate::compose::container::Container;
 use crate::compose::engine::Client;
+use crate::processes::Process;
+use crate::systemd::Unit;
 
-/// The unit that runs them. Its ports are theirs.
-pub(super) const ENGINE: &str = "docker.service";
-/// A call would start a Docker that was just stopped. A container that is removed meanwhile fails the inspection, which is then repeated.
-const INSPECT_ALL: &str = r#"systemctl --quiet is-active docker
-    inspect() { ids=$(docker ps --all --quiet) && if [ -z "$ids" ]; then json=[]; else json=$(docker container inspect $ids); fi; }
-    inspect || inspect; printf %s "$json""#;
-/// Prints the ID and the exit code of each container that has exited lately.
-const EXITS: &str = "docker events --since=3m --until=0s --filter=event=die --format={{.Actor.ID}}={{.Actor.Attributes.exitCode}}";
+/// The unit that runs those of Docker. Its ports are theirs.
+pub(super) const DOCKER: &str = "docker.service";
+/// Its argument is the engine. A call would start a Docker that was just stopped. A container that is removed meanwhile fails the
+/// inspection, which is then repeated.
+const INSPECT_ALL: &str = r#"json=[]; [ $0 != docker ] || systemctl --quiet is-active docker
+    inspect() { ids=$($0 ps --all --quiet) && if [ -n "$ids" ]; then json=$($0 container inspect $ids); else json=[]; fi; }
+    [ $0 = podman ] && ! command -v podman >/dev/null || inspect || inspect; printf %s "$json""#;
+/// Runs its further arguments in the control group of a systemd. In a foreign one, each call of Podman would create a scope, whose lines
+/// in the journal would then be replicated.
+const JOIN_GROUP: &str =
+    r#"echo $$ 2>/dev/null >"/sys/fs/cgroup/$0/init.scope/cgroup.procs"; exec "$@""#;
 /// The ends that a stop usually causes: an orderly one, and those by `SIGKILL` and `SIGTERM`.
 const EXIT_CODES_OF_STOP: [i64; 3] = [0, 137, 143];
 /// Docker has found the container dead at its own start, as after a power cut.
@@ -32,42 +37,130 @@ const QUERY_DEADLINE: Duration = Duration::from_secs(20);
 /// A container that runs for this long after a signal was not asked to stop.
 const STOP_MAX_S: i64 = 60;
 
-/// The containers that have run since the module was started. Docker takes any signal for a request to stop, also that of a reload, so
-/// each has the time since which it has outlived one.
+/// What is known about the containers of one engine that have run since the module was started, by their IDs.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Signals(BTreeMap<String, Option<i64>>);
+struct Memory(BTreeMap<String, Past>);
 
-impl Signals {
-    fn update(&mut self, containers: &[Container], now_unix_s: i64) {
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Past {
+    /// An engine takes any signal for a request to stop, also that of a reload. The container has outlived one since then.
+    signalled_unix_s: Option<i64>,
+    /// Its last known exits were successful. Docker keeps only a few events.
+    is_cyclic: bool,
+}
+
+impl Memory {
+    /// Each line of `exits` is `ID=CODE`.
+    fn update(&mut self, containers: &[Container], exits: &str, now_unix_s: i64) {
         self.0
             .retain(|id, _| containers.iter().any(|container| container.id() == id));
         for container in containers.iter().filter(|container| container.is_active()) {
-            let since = self.0.entry(container.id().to_owned()).or_default();
-            *since = container
+            let past = self.0.entry(container.id().to_owned()).or_default();
+            past.signalled_unix_s = container
                 .is_stopped_on_request
-                .then(|| since.unwrap_or(now_unix_s));
+                .then(|| past.signalled_unix_s.unwrap_or(now_unix_s));
+            let codes = exits
+                .lines()
+                .filter_map(|line| line.strip_prefix(container.id()));
+            // Earlier exits precede its last requested start.
+            let codes = Vec::from_iter(codes.rev().take(container.restarts() as usize));
+            if !codes.is_empty() {
+                past.is_cyclic = codes.iter().all(|code| *code == "=0");
+            }
         }
     }
 
-    /// Whether Docker's request to stop is certain to be one.
+    /// Whether the engine's request to stop is certain to be one.
     fn is_stopped(&self, container: &Container) -> bool {
         let is_prompt = |since: i64| container.finished_unix_s() - since < STOP_MAX_S;
         container.is_stopped_on_request
             && self
                 .0
                 .get(container.id())
-                .is_some_and(|since| since.is_none_or(is_prompt))
+                .is_some_and(|past| past.signalled_unix_s.is_none_or(is_prompt))
     }
 }
 
-/// The containers in a system, by their names in the record. Docker must be active since `ready_unix_s`, or this would start it.
-pub(super) fn observe(
+/// What is known about each engine since the module was started.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Engines(BTreeMap<String, Memory>);
+
+impl Engines {
+    /// The containers of the engines that have some among `processes` or in `record`, by their names there. While an engine cannot tell,
+    /// its containers are neither forgotten nor restarted; the error says why. The system has run since `booted_unix_s`.
+    pub(super) fn observe(
+        &mut self,
+        inside: &Inside,
+        (services, processes): (&Services, &[Process]),
+        record: &Record,
+        booted_unix_s: i64,
+    ) -> (BTreeMap<String, Seen>, Result<()>) {
+        let monitors = processes.iter().filter(|process| process.name == "conmon");
+        let owners = monitors.flat_map(|process| process.ids(&["Uid:"]));
+        let owners = Vec::from_iter(owners.map(|id| id.to_string()));
+        let recorded = |manager| {
+            let keys = record.keys();
+            keys.filter(move |key| Subject::parse(key).manager == manager)
+        };
+        let is_used = |podman: &Manager<'_>| {
+            owners.iter().any(|id| id == podman.user.unwrap_or("0"))
+                || record
+                    .keys()
+                    .any(|key| Subject::parse(key).manager == *podman)
+        };
+        let users = services.users.iter().map(|user| Some(user.as_str()));
+        let podmans = users.chain([None]).map(Manager::podman).filter(is_used);
+        let docker = services
+            .units
+            .contains_key(DOCKER)
+            .then_some(Manager::DOCKER);
+        let (mut seen, mut outcome) = (BTreeMap::new(), Ok(()));
+        for manager in podmans.chain(docker) {
+            let unit = match manager.user {
+                Some(user) => services.units.get(&format!("user@{user}.service")),
+                None => services
+                    .units
+                    .get(DOCKER)
+                    .filter(|_| manager == Manager::DOCKER),
+            };
+            if unit.is_none_or(Unit::is_active) {
+                let ready_unix_s = unit.map_or(booted_unix_s, |unit| {
+                    unix_s_of(Duration::from_micros(
+                        unit.number("ActiveEnterTimestampMonotonic"),
+                    ))
+                });
+                let memory = self.0.entry(manager.key("")).or_default();
+                match observe(inside, manager, ready_unix_s, memory) {
+                    Ok(found) => {
+                        seen.extend(found);
+                        continue;
+                    }
+                    Err(error) => outcome = Err(error),
+                }
+            }
+            seen.extend(recorded(manager).map(|key| (key.clone(), Seen::default())));
+        }
+        (seen, outcome)
+    }
+}
+
+/// The containers of one engine, by their names in the record. It has been able to run them since `ready_unix_s`.
+fn observe(
     inside: &Inside,
+    manager: Manager<'_>,
     ready_unix_s: i64,
-    signals: &mut Signals,
+    memory: &mut Memory,
 ) -> Result<BTreeMap<String, Seen>> {
-    let query = inside.enter().args(["sh", "-ec", INSPECT_ALL]);
-    let mut list = Client(Engine::Docker).parse(&query.within(QUERY_DEADLINE).run()?)?;
+    let engine = manager.engine.unwrap_or(Engine::Docker);
+    let slice = manager.user.map_or(String::new(), |user| {
+        format!("user.slice/user-{user}.slice/user@{user}.service")
+    });
+    let query = |words: Vec<String>| {
+        let within_group = inside.enter().args(["sh", "-c", JOIN_GROUP, &slice]);
+        within_group.args(words).within(QUERY_DEADLINE).run()
+    };
+    let inspection = query(manager.as_user(&["sh", "-ec", INSPECT_ALL, engine.name()]))?;
+    let mut list = Client(engine).parse(&inspection)?;
     let root = inside.root();
     let containers = list.as_array_mut().into_iter().flatten().map(|json| {
         // Docker's own file about the container is found through this path.
@@ -76,62 +169,28 @@ pub(super) fn observe(
         Container::new(json.take())
     });
     let tracked = Vec::from_iter(containers.filter(is_tracked));
-    signals.update(&tracked, chrono::Utc::now().timestamp());
+    let [end, format] = match engine {
+        Engine::Docker => [
+            "--until=0s",
+            "--format={{.Actor.ID}}={{.Actor.Attributes.exitCode}}",
+        ],
+        Engine::Podman => ["--stream=false", "--format={{.ID}}={{.ContainerExitCode}}"],
+    };
+    let exits = manager.command(&["events", "--since=3m", "--filter=event=die", end, format]);
     let has_restarts = tracked.iter().any(|container| container.restarts() > 0);
-    let exits = has_restarts.then(|| {
-        inside
-            .enter()
-            .args(EXITS.split(' '))
-            .within(QUERY_DEADLINE)
-            .run()
-    });
-    let exits = exits.transpose()?.unwrap_or_default();
+    let exits = has_restarts.then(|| query(exits)).transpose()?;
+    memory.update(
+        &tracked,
+        &exits.unwrap_or_default(),
+        chrono::Utc::now().timestamp(),
+    );
     let described = tracked.iter().map(|container| {
-        let mut codes = exits
-            .lines()
-            .filter_map(|line| line.strip_prefix(container.id()));
-        let seen = Seen {
-            is_cyclic: codes.all(|code| code == "=0"),
-            ..describe(container, ready_unix_s, signals)
-        };
-        (key(container), seen)
+        (
+            manager.key(container.name()),
+            describe(container, ready_unix_s, memory),
+        )
     });
     Ok(described.collect())
-}
-
-/// The names in the record for the containers that run on this server, and move into its system.
-pub(super) fn moving(census: &Census) -> Result<Vec<String>> {
-    let mut all = match census.find(ENGINE) {
-        Some((engine, Place::System)) if engine.is_active() => {
-            Client(Engine::Docker).containers(None)?
-        }
-        _ => Vec::new(),
-    };
-    all.retain(|container| container.status() == "running" && is_tracked(container));
-    Ok(all.iter().map(key).collect())
-}
-
-/// The containers with these names in the record run on this server again, also those without a restart policy.
-pub(super) fn start_here(keys: &[String]) -> Result<()> {
-    if !keys.is_empty() {
-        let start = Client(Engine::Docker).command(&["start", "--"]);
-        start
-            .args(keys.iter().filter_map(|key| name_of(key)))
-            .run()?;
-    }
-    Ok(())
-}
-
-/// The name of the container that has this name in the record.
-pub(super) fn name_of(key: &str) -> Option<&str> {
-    match Subject::parse(key) {
-        Subject::Container(name) => Some(name),
-        _ => None,
-    }
-}
-
-fn key(container: &Container) -> String {
-    Subject::Container(container.name()).to_string()
 }
 
 fn is_service(container: &Container) -> bool {
@@ -146,17 +205,21 @@ fn is_tracked(container: &Container) -> bool {
             || !container.is_attached())
 }
 
-fn describe(container: &Container, ready_unix_s: i64, signals: &Signals) -> Seen {
+fn describe(container: &Container, ready_unix_s: i64, memory: &Memory) -> Seen {
     let is_job = !is_service(container) && !container.is_of_compose();
-    let is_lost = container.exit_code() == EXIT_CODE_OF_LOSS;
     let is_like_stop =
         EXIT_CODES_OF_STOP.contains(&container.exit_code()) && !container.has_run_out_of_memory();
     let is_with_engine = container.finished_unix_s() <= ready_unix_s;
+    // Podman records no end for a container that it has lost.
+    let is_lost = is_with_engine
+        && container.has_exited()
+        && container.exit_code() == EXIT_CODE_OF_LOSS
+        || (container.finished_unix_s() + 1..=ready_unix_s).contains(&container.started_unix_s());
     let state = match container.status() {
         "running" | "paused" => State::Active,
+        _ if is_lost && !container.is_active() => State::Interrupted,
         _ if !container.has_exited() => State::Changing,
-        _ if is_with_engine && is_lost => State::Interrupted,
-        _ if signals.is_stopped(container) && !container.has_run_out_of_memory() => State::Gone,
+        _ if memory.is_stopped(container) && !container.has_run_out_of_memory() => State::Gone,
         _ if is_with_engine && (is_like_stop || !is_job) => State::Interrupted,
         _ if container.is_stopped_on_request && is_like_stop => State::Gone,
         _ if container.exit_code() == 0 => State::Ended,
@@ -170,6 +233,10 @@ fn describe(container: &Container, ready_unix_s: i64, signals: &Signals) -> Seen
         is_unhealthy: container.status() == "running" && container.health() == "unhealthy",
         invocation: format!("{} {}", container.id(), container.started_unix_s()),
         restarts: container.restarts(),
+        is_cyclic: memory
+            .0
+            .get(container.id())
+            .is_some_and(|past| past.is_cyclic),
         ports: ports
             .filter(|_| container.status() == "running")
             .map(|(bound, _)| (bound.port(), Default::default()))
@@ -194,6 +261,25 @@ mod tests {
         }))
     }
 
+    #[test]
+    fn regression_restarts_are_crashes_until_an_exit_is_known_to_be_successful() {
+        let mut memory = Memory::default();
+        let running = Container::new(json!({"State": {"Status": "running"}, "RestartCount": 2}));
+        for (exits, is_cyclic) in [
+            ("", false),
+            ("=137\n=0\n=0", true),
+            ("", true),
+            ("=1\n=0", false),
+        ] {
+            memory.update(std::slice::from_ref(&running), exits, 0);
+            assert_eq!(
+                describe(&running, READY, &memory).is_cyclic,
+                is_cyclic,
+                "{exits}"
+            );
+        }
+    }
+
     /// Each row has the states without a signal, after a stop, and long after a reload.
     #[test]
     fn an_exit_is_a_failure_unless_it_was_requested_or_ends_a_job() {
@@ -210,13 +296,13 @@ mod tests {
             ("exited", 1, 90, "no", [Failed, Gone, Failed]),
         ] {
             let states = [[false, false], [false, true], [true, true]].map(|[before, after]| {
-                let (mut signals, mut running) =
-                    (Signals::default(), container("running", 0, 0, policy));
+                let (mut memory, mut running) =
+                    (Memory::default(), container("running", 0, 0, policy));
                 running.is_stopped_on_request = before;
-                signals.update(&[running], 0);
+                memory.update(&[running], "", 0);
                 let mut container = container(status, exit_code, finished_unix_s, policy);
                 container.is_stopped_on_request = after;
-                describe(&container, READY, &signals).state
+                describe(&container, READY, &memory).state
             });
             assert_eq!(states, expected, "{status} {exit_code} {policy}");
         }

@@ -1,7 +1,10 @@
-//! Turns a server into a system container, proves that it runs, and otherwise turns it back.
+//! Turns a server into a system container. Its submodules prove that it runs, and otherwise turn it back.
 //!
 //! The services of the host are blocked before any file is renamed, and unblocked only after all are back. So they never run twice, and never
 //! without their data.
+
+mod proof;
+mod release;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,42 +18,37 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
-use super::containers::Signals;
+pub use self::proof::ProveSystem;
+pub use self::release::ReleaseSystem;
 use super::files::{Files, Mounts, VOLATILE};
-use super::firewall::{self, Duty};
-use super::health::{Record, State};
+use super::firewall::Duty;
+use super::health::Record;
 use super::network::Lan;
 use super::plan::{Exceptions, Server, is_moving};
-use super::runtime::{self, BOOT_SCRIPT, Inside, Life};
-use super::services::Crashes;
-use super::units::{self, Census, Place};
-use super::{System, below, containers, observation};
+use super::runtime::{self, BOOT_SCRIPT};
+use super::units::{Census, Place};
+use super::{System, below, dependents, observation};
 use crate::error::{Context as _, Error, Result};
 use crate::guard::Guard;
 use crate::processes::{self, Process};
 use crate::profile::Profile;
-use crate::systemd::{Systemd, Unit};
+use crate::systemd::Unit;
 use crate::{databases, tree};
 
 /// In the replicated directory of the root. An empty file of this name marks the other directories as used.
 pub(super) const STATE: &str = "conversion.json";
 /// The files in which the system differs from its host on purpose.
-const OWN_FILES: [&str; 4] = [
+const OWN_FILES: [&str; 5] = [
     BOOT_SCRIPT,
+    INITRAMFS_SETTINGS,
     "/etc/hostname",
     "/etc/resolv.conf",
     "/var/log/journal",
 ];
+const INITRAMFS_SETTINGS: &str = "/etc/initramfs-tools/conf.d/zz-sidekick";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// For the processes that outlive their unit, as the jobs of cron do.
 const TERMINATION_GRACE: Duration = Duration::from_secs(10);
-const PROOF_DEADLINE: Duration = Duration::from_secs(180);
-/// A unit that has kept failing for this long has been restarted three times.
-const FAILURE_MAX: Duration = Duration::from_secs(45);
-/// A service that crashes soon after its start must not pass the proof.
-const STABLE_MIN: Duration = Duration::from_secs(5);
-/// After an undo, the services of the host get this time to open their ports.
-const RETURN_DEADLINE: Duration = Duration::from_secs(30);
 const PORTS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -74,9 +72,9 @@ pub(super) struct Conversion {
     stopped: Vec<String>,
     /// The units that must be active inside.
     expected: Vec<String>,
-    /// The containers that must run there, by their names in the record.
-    #[serde(default)]
-    containers: Vec<String>,
+    /// The containers and the units of users that must run there, by their names in the record.
+    #[serde(default, rename = "containers")]
+    dependents: Vec<String>,
     /// What the firewall must do there.
     #[serde(default)]
     firewall: BTreeSet<Duty>,
@@ -100,23 +98,16 @@ pub struct AdoptSystem {
     pub is_resumed: bool,
 }
 
-/// Waits until the units and ports of the former server are back inside. Does nothing for a system that has passed this.
-#[derive(Serialize, Deserialize)]
-pub struct ProveSystem(pub System);
-
-/// Runs the system without Sidekick, once its directories are uncovered. Returns why it did not start, if it did not.
-#[derive(Serialize, Deserialize)]
-pub struct ReleaseSystem {
-    /// The system.
-    pub system: System,
-    /// One that has not passed its proof becomes the services of the host again.
-    pub is_undo: bool,
-}
-
 impl Conversion {
     pub(super) fn read(directory: &Path) -> Result<Option<Conversion>> {
         let path = directory.join(STATE);
         StateFile::new(&path).read_json().at("read", &path)
+    }
+
+    /// Everything that must run inside.
+    fn record(&self) -> Record {
+        let names = self.expected.iter().chain(&self.dependents);
+        names.map(|name| (name.clone(), BTreeSet::new())).collect()
     }
 
     fn advance(&mut self, stage: Stage) -> Result<()> {
@@ -147,7 +138,11 @@ impl AdoptSystem {
     fn convert(&self, root: &Path) -> Result<()> {
         let (system, address) = (&self.system, self.system.settings.address);
         let Server {
-            census, lan, files, ..
+            census,
+            lan,
+            files,
+            firewall,
+            ..
         } = Server::examine(&system.module, address, &self.exceptions)?;
         if !files
             .volumes
@@ -176,12 +171,8 @@ impl AdoptSystem {
             lan,
             stopped: Vec::new(),
             expected: Vec::new(),
-            containers: Vec::new(),
-            // The rules may be those of a unit that stays with the host.
-            firewall: match self.exceptions.units.is_empty() {
-                true => firewall::duties(),
-                false => BTreeSet::new(),
-            },
+            dependents: Vec::new(),
+            firewall,
             directories: Vec::new(),
             profile: Profile::default(),
             copied_unix_s: 0,
@@ -195,7 +186,7 @@ impl AdoptSystem {
         files.forget_modified_since(began_unix_s)?;
 
         let census = Census::take(&self.exceptions.units)?;
-        conversion.containers = containers::moving(&census)?;
+        conversion.dependents = dependents::moving(&census)?;
         let active = census
             .at(Place::System)
             .filter(|unit| unit.is_active() || unit.state() == "activating");
@@ -211,6 +202,7 @@ impl AdoptSystem {
         Guard::new(root, &system.module)
             .former()
             .write_drop_ins(&blocked)?;
+        dependents::stop_here(&conversion.dependents);
         stop(&census)?;
         // SSH still runs, and what it received at that address after the copy would be missing in the system.
         if conversion.lan.is_configured {
@@ -340,215 +332,14 @@ impl System {
             tree::remove(&path)?;
             tree::replace(&path, &servers)?;
         }
+        // With MODULES=dep, each update of the kernel would fail, because the root directory is on no disk.
+        let settings = below(&root, INITRAMFS_SETTINGS);
+        if tree::parent(&settings).is_dir() {
+            let text = "# This system runs as a container, and never boots from its initial RAM disk.\nMODULES=list\n";
+            tree::replace(&settings, text.as_bytes())?;
+        }
         // The health check starts these units and containers, also those that were started manually.
-        let record = Record::from_iter(
-            conversion
-                .expected
-                .iter()
-                .chain(&conversion.containers)
-                .map(|unit| (unit.clone(), Default::default())),
-        );
-        observation::store(self, &record)
-    }
-}
-
-impl ProveSystem {
-    pub(crate) fn run(self, _: &Path) -> Result<()> {
-        let system = &self.0;
-        let conversion = Conversion::read(&system.settings.directory)?;
-        let Some(mut conversion) =
-            conversion.filter(|conversion| conversion.stage == Stage::Committed)
-        else {
-            return Ok(());
-        };
-        let (began, mut sound_at) = (Instant::now(), Instant::now());
-        let mut starts = Vec::new();
-        loop {
-            let lack = |text: &str, has_failure| Finding {
-                lacks: vec![text.to_owned()],
-                has_failure,
-                ..Finding::default()
-            };
-            let mut finding = match system.life()? {
-                Life::Running(_) => system
-                    .compare(&conversion)
-                    .unwrap_or_else(|error| lack(&error.why, false)),
-                Life::Changing => lack("it keeps rebooting", false),
-                Life::PoweredOff | Life::Dead => lack("it does not boot", true),
-            };
-            if finding.lacks.is_empty() {
-                let Some((unit, _)) = finding.starts.iter().find(|start| !starts.contains(*start))
-                else {
-                    return conversion.advance(Stage::Proven);
-                };
-                finding.lacks.push(format!("{unit} keeps restarting"));
-                let is_first = starts.is_empty();
-                starts = finding.starts;
-                std::thread::sleep(STABLE_MIN);
-                if is_first {
-                    continue;
-                }
-            }
-            if !finding.has_failure {
-                sound_at = Instant::now();
-            }
-            if sound_at.elapsed() > FAILURE_MAX || began.elapsed() > PROOF_DEADLINE {
-                let journal = conversion.files.inside("/var/log/journal".as_ref());
-                let log = module::shell_words(&[
-                    "journalctl",
-                    "-e",
-                    "--directory",
-                    &journal.to_string_lossy(),
-                ]);
-                return Err(Error::new(
-                    format!("in the container, {}", finding.lacks.join("; ")),
-                    format!("{log}    # --without UNIT leaves a unit with the host"),
-                ));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-    }
-}
-
-/// How a system compares with its former server.
-#[derive(Default)]
-struct Finding {
-    /// What has not come back yet.
-    lacks: Vec<String>,
-    /// Whether that is unlikely to change.
-    has_failure: bool,
-    /// Each expected unit and container, with a text that is different for each start.
-    starts: Vec<(String, String)>,
-}
-
-impl System {
-    /// How its ports respond. The calling thread stays in its network.
-    pub(crate) fn profile(&self) -> Result<Profile> {
-        runtime::join_network(&self.module)?;
-        Ok(Profile::of_ports(
-            &processes::within(&self.unit()),
-            None,
-            PORTS_MAX,
-        ))
-    }
-
-    fn compare(&self, conversion: &Conversion) -> Result<Finding> {
-        let inside = Inside::of(&self.module)?;
-        let arguments = [&["--".to_owned()], &conversion.expected[..]].concat();
-        let units = units::show(inside.enter().arg("systemctl"), &arguments)?;
-        let (mut finding, crashes) = (Finding::default(), Crashes::among(&inside, units.iter()));
-        for unit in units.iter().filter(|unit| !crashes.is_cyclic(unit)) {
-            finding
-                .starts
-                .push((unit.id().to_owned(), unit.get("InvocationID").to_owned()));
-            // A job that has nothing to do in a container is no loss.
-            if !(unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot") {
-                finding
-                    .lacks
-                    .push(format!("{} is {}", unit.id(), unit.state()));
-                finding.has_failure |= !["", "success"].contains(&unit.get("Result"));
-            }
-        }
-        if finding.lacks.is_empty() && !conversion.containers.is_empty() {
-            let all =
-                containers::observe(&inside, conversion.copied_unix_s, &mut Signals::default())?;
-            // One that has ended has finished its job.
-            for (name, seen) in all.into_iter().filter(|(name, seen)| {
-                conversion.containers.contains(name)
-                    && seen.state != State::Ended
-                    && !(seen.restarts > 0 && seen.is_cyclic)
-            }) {
-                finding
-                    .lacks
-                    .extend((seen.state != State::Active).then(|| format!("{name} does not run")));
-                finding.has_failure |= seen.state == State::Failed;
-                finding.starts.push((name, seen.invocation));
-            }
-        }
-        if finding.lacks.is_empty() {
-            finding.lacks = conversion.profile.differences(&self.profile()?);
-        }
-        if finding.lacks.is_empty() {
-            finding.lacks.extend(
-                conversion
-                    .firewall
-                    .difference(&firewall::duties())
-                    .map(Duty::describe_loss),
-            );
-            finding.has_failure = !finding.lacks.is_empty();
-        }
-        Ok(finding)
-    }
-}
-
-impl ReleaseSystem {
-    pub(crate) fn run(self, root: &Path) -> Result<Option<String>> {
-        let system = &self.system;
-        let Some(mut conversion) = Conversion::read(&system.settings.directory)? else {
-            return Ok(None);
-        };
-        if conversion.stage == Stage::Proven
-            || conversion.stage == Stage::Committed && !self.is_undo
-        {
-            conversion.directories.clone_from(&system.directories);
-            conversion.advance(Stage::Proven)?;
-            system.install()?;
-            system.set_released(true)?;
-            return Ok(Systemd::of(root)
-                .start(&[system.unit()])
-                .err()
-                .map(|error| error.why));
-        }
-        system.uninstall()?;
-        conversion.files.move_out()?;
-        if conversion.stage == Stage::Committed {
-            conversion
-                .files
-                .copy_back(conversion.copied_unix_s, &OWN_FILES)?;
-            conversion.advance(Stage::Moving)?;
-        }
-        if conversion.lan.is_configured {
-            conversion.lan.restore(system.settings.address)?;
-        }
-        Guard::new(root, &system.module)
-            .former()
-            .write_drop_ins(&[])?;
-        // One transaction starts them in their order. Each is then started again, in case it has failed for want of another one.
-        let _ = Program::new("systemctl", &["start", "--"])
-            .args(&conversion.stopped)
-            .within(Duration::MAX)
-            .run();
-        let systemd = Systemd::of(root);
-        let failed = systemd
-            .show(&conversion.stopped)?
-            .into_iter()
-            .filter(|unit| unit.state() == "failed");
-        let failure = systemd
-            .start(&Vec::from_iter(failed.map(|unit| unit.id().to_owned())))
-            .err();
-        let failure = failure.or(containers::start_here(&conversion.containers).err());
-        for directory in system.directories.iter().rev() {
-            tree::remove(&directory.join(STATE))?;
-        }
-        Ok(failure
-            .map(|error| error.why)
-            .or_else(|| await_ports(&conversion.profile)))
-    }
-}
-
-/// Names a port that this server does not open again. Only a boot repeats a job of cron, for example.
-fn await_ports(profile: &Profile) -> Option<String> {
-    let began = Instant::now();
-    loop {
-        let open = processes::listeners(&processes::all());
-        let is_closed = |port: &&u16| !open.iter().any(|(bound, _)| bound.port() == **port);
-        let port = profile.ports.keys().find(is_closed)?;
-        if began.elapsed() > RETURN_DEADLINE {
-            return Some(format!(
-                "port {port} is still closed, so its program must be started manually"
-            ));
-        }
-        std::thread::sleep(POLL_INTERVAL);
+        observation::store(self, &conversion.record())
     }
 }
 

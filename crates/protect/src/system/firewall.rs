@@ -3,9 +3,12 @@
 //! The rules themselves are not compared, because services change them as they run.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 
 use program::Program;
 use serde::{Deserialize, Serialize};
+
+use crate::{Error, Result};
 
 /// A rule or table with one of these words belongs to a service, which may stay with the host or add it later.
 const OF_SERVICES: [&str; 6] = ["br-", "docker", "f2b", "libvirt", "sidekick", "virbr"];
@@ -30,14 +33,26 @@ impl Duty {
 }
 
 /// A program that is not installed has made no rules.
-pub(super) fn duties() -> BTreeSet<Duty> {
-    let listings = [
+pub(super) fn duties() -> Result<BTreeSet<Duty>> {
+    duties_by([
         Program::new("iptables-save", &[]),
         Program::new("nft", &["--terse", "list", "ruleset"]),
-    ];
-    duties_in(&String::from_iter(
-        listings.map(|listing| listing.run().unwrap_or_default()),
-    ))
+    ])
+}
+
+fn duties_by(listings: [Program; 2]) -> Result<BTreeSet<Duty>> {
+    let texts = listings.into_iter().map(|listing| match listing.run() {
+        Err(program::Error::NotRun(_, error)) if error.kind() == ErrorKind::NotFound => {
+            Ok(String::new())
+        }
+        listed => listed.map_err(|error| {
+            Error::new(
+                format!("the rules of the firewall cannot be listed: {error}"),
+                "iptables-save; nft list ruleset    # repair or remove the one that fails",
+            )
+        }),
+    });
+    Ok(duties_in(&texts.collect::<Result<String>>()?))
 }
 
 /// `listing` is the output of `iptables-save` or `nft`.
@@ -76,6 +91,18 @@ fn duties_in(listing: &str) -> BTreeSet<Duty> {
         }
     }
     duties
+}
+
+#[test]
+fn regression_a_listing_that_fails_is_no_empty_firewall() {
+    let with = |name| {
+        duties_by([
+            Program::new("echo", &[":INPUT DROP [0:0]"]),
+            Program::new(name, &[]),
+        ])
+    };
+    assert_eq!(with("/missing").unwrap(), [Duty::Filter].into());
+    assert!(with("false").is_err());
 }
 
 #[test]

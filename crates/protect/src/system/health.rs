@@ -44,6 +44,7 @@ pub(super) type Holders = BTreeMap<u16, BTreeSet<u32>>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
     pub(super) state: State,
+    pub(super) is_enabled: bool,
     /// Whether it has been active since the boot, even if no look saw that.
     pub(super) has_run: bool,
     /// A failure is not repaired, because it may be a job that has done a part of its work, or may have been stopped on purpose.
@@ -52,7 +53,7 @@ pub(super) struct Seen {
     pub(super) is_unhealthy: bool,
     /// Different for each start.
     pub(super) invocation: String,
-    /// How often systemd or Docker has restarted it by itself.
+    /// How often its manager has restarted it by itself.
     pub(super) restarts: u64,
     /// It has exited successfully before those restarts.
     pub(super) is_cyclic: bool,
@@ -70,6 +71,7 @@ pub(super) struct Seen {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct History {
     state: State,
+    is_enabled: bool,
     /// If it is stopped now, an administrator has done that.
     may_be_stopped: bool,
     /// Of the last start that was seen; empty if the next one is not an administrator's.
@@ -151,7 +153,9 @@ pub(super) fn judge(
         let was_failed = std::mem::replace(&mut history.state, seen.state) == State::Failed;
         let is_stopped = seen.state == State::Stopped
             && (was_failed || history.may_be_stopped && !has_new_failure);
-        if is_stopped || seen.state == State::Ended && ports.is_empty() {
+        let is_disabled =
+            std::mem::replace(&mut history.is_enabled, seen.is_enabled) && !seen.is_enabled;
+        if is_stopped || seen.state == State::Ended && (ports.is_empty() || is_disabled) {
             return false;
         }
         let (mut problem, needs_repair) = history.examine(ports, seen, open, now);

@@ -5,7 +5,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
@@ -14,12 +13,11 @@ use super::ports::Ports;
 use super::runtime::{self, Inside, Life};
 use super::services::Services;
 use super::subject::Subject;
-use super::{System, containers, network};
+use super::{System, containers, monotonic, network, unix_s_of};
 use crate::compose::observation::StackState;
 use crate::compose::verdict::Verdict;
 use crate::error::{Context as _, Error, Result};
 use crate::processes;
-use crate::systemd::Unit;
 
 /// In the replicated directory of the root.
 const RECORD: &str = "units.json";
@@ -46,7 +44,7 @@ pub struct Memory {
     unresponsive_since: Option<Duration>,
     histories: BTreeMap<String, History>,
     ports: Ports,
-    signals: containers::Signals,
+    engines: containers::Engines,
 }
 
 /// The result of [`ObserveSystem`].
@@ -60,12 +58,14 @@ pub struct Observed {
     pub restarted: Vec<String>,
 }
 
-fn monotonic() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
-}
-
 fn record_path(system: &System) -> PathBuf {
     system.settings.directory.join(RECORD)
+}
+
+pub(super) fn read(system: &System) -> Result<Record> {
+    let path = record_path(system);
+    let stored = StateFile::new(&path).read_json().at("read", &path)?;
+    Ok(stored.unwrap_or_default())
 }
 
 pub(super) fn store(system: &System, record: &Record) -> Result<()> {
@@ -113,11 +113,7 @@ impl ObserveSystem {
         ports: &mut Vec<SocketAddr>,
         restarted: &mut Vec<String>,
     ) -> Result<Verdict> {
-        let path = record_path(&self.system);
-        let stored: Record = StateFile::new(&path)
-            .read_json()
-            .at("read", &path)?
-            .unwrap_or_default();
+        let stored = read(&self.system)?;
         let inside = match Inside::of(&self.system.module) {
             Ok(inside) => inside,
             Err(error) => return Ok(self.judge_silence(error.why, false, now)),
@@ -146,9 +142,14 @@ impl ObserveSystem {
         ));
         self.memory.ports.look(&all, now);
         let mut seen = services.describe(&inside, &stored, (&all, &held), self.memory.booted_at);
-        if let Some(engine) = services.units.get(containers::ENGINE) {
-            self.add_containers(&inside, &mut seen, engine, &stored);
-        }
+        seen.entry(containers::DOCKER.to_owned())
+            .and_modify(|docker| docker.ports.clear());
+        let (engines, booted_unix_s) = (&mut self.memory.engines, unix_s_of(self.memory.booted_at));
+        seen.extend(
+            engines
+                .observe(&inside, (&services, &all), &stored, booted_unix_s)
+                .0,
+        );
         // A shutdown stops units too. It is checked afterwards, because it may have begun during the queries.
         let is_active = |name| {
             seen.get(name)
@@ -176,13 +177,11 @@ impl ObserveSystem {
             self.may_repair,
             now,
         );
-        restart(&inside, &judgement.repairs);
-        for port in judgement
-            .repairs
-            .iter()
-            .flat_map(|name| seen[name].ports.keys())
-        {
-            self.memory.ports.on_restart(*port);
+        for name in &judgement.repairs {
+            restart(&inside, name, &seen[name]);
+            for port in seen[name].ports.keys() {
+                self.memory.ports.on_restart(*port);
+            }
         }
         if record != stored {
             store(&self.system, &record)?;
@@ -197,31 +196,6 @@ impl ObserveSystem {
             .ports
             .lasting_stray(strays.map(|(_, bound, _)| bound.port()), now);
         Ok(self.verdict(&judgement.problems, stray, record.len()))
-    }
-
-    /// While Docker is expected but cannot tell, its containers are neither forgotten nor restarted.
-    fn add_containers(
-        &mut self,
-        inside: &Inside,
-        seen: &mut BTreeMap<String, Seen>,
-        engine: &Unit,
-        record: &Record,
-    ) {
-        seen.entry(engine.id().to_owned())
-            .and_modify(|engine| engine.ports.clear());
-        let age = monotonic().saturating_sub(Duration::from_micros(
-            engine.number("ActiveEnterTimestampMonotonic"),
-        ));
-        let ready_unix_s = (chrono::Utc::now() - age).timestamp();
-        let found = engine
-            .is_active()
-            .then(|| containers::observe(inside, ready_unix_s, &mut self.memory.signals));
-        seen.extend(found.and_then(Result::ok).unwrap_or_else(|| {
-            let names = record
-                .keys()
-                .filter(|name| containers::name_of(name).is_some());
-            names.map(|name| (name.clone(), Seen::default())).collect()
-        }));
     }
 
     fn judge_silence(&mut self, why: String, is_hung: bool, now: Duration) -> Verdict {
@@ -258,9 +232,9 @@ impl ObserveSystem {
         let list = |ports: &[u16]| Vec::from_iter(ports.iter().map(u16::to_string)).join(", ");
         let describe = |(name, problem): &(String, Problem)| {
             let subject = Subject::parse(name);
-            let show: &[&str] = match subject {
-                Subject::Container(_) => &["logs", "--tail=50"],
-                _ => &["status"],
+            let show: &[&str] = match subject.manager.engine {
+                Some(_) => &["logs", "--tail=50"],
+                None => &["status"],
             };
             let (text, words): (_, &[&str]) = match problem {
                 Problem::Starting => return None,
@@ -302,16 +276,14 @@ impl ObserveSystem {
 }
 
 /// One that does not start is reported at the next look.
-fn restart(inside: &Inside, names: &[String]) {
-    let run = |words: &[String]| _ = inside.enter().args(words).run();
-    for subject in names.iter().map(|name| Subject::parse(name)) {
-        if let Subject::Container(_) = subject {
-            let detached = ["systemd-run", "--collect"].map(str::to_owned);
-            run(&[&detached[..], &subject.command(&["restart"])].concat());
-        } else {
-            run(&subject.command(&["reset-failed"]));
-            run(&subject.command(&["restart", "--no-block"]));
-        }
+fn restart(inside: &Inside, name: &str, seen: &Seen) {
+    // Its own unit may be starting a container at the same time.
+    let verb = match seen.state {
+        State::Active => "restart",
+        _ => "start",
+    };
+    for words in Subject::parse(name).launch(verb) {
+        let _ = inside.enter().args(words).run();
     }
 }
 

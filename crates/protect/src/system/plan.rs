@@ -1,18 +1,20 @@
 //! Finds out whether a server can become a system container, and what would change.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use module::shell_words;
 use serde::{Deserialize, Serialize};
 
-use super::containers;
 use super::conversion::{Conversion, STATE, Stage};
 use super::files::{Entry, Files, Mounts, Uses};
 use super::network::{self, Lan};
 use super::runtime::{self, CheckSystemHost};
 use super::sessions::{is_scope_of_service, listens_for_others};
+use super::subject::Subject;
 use super::units::{Census, Place, is_tracked};
+use super::{containers, dependents, firewall};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
 use crate::{Error, Result, tree};
@@ -82,6 +84,8 @@ pub(super) struct Server {
     pub(super) census: Census,
     pub(super) lan: Lan,
     pub(super) files: Files,
+    /// What the firewall must also do inside.
+    pub(super) firewall: BTreeSet<firewall::Duty>,
     entries: Vec<Entry>,
     mounts: Mounts,
 }
@@ -143,11 +147,17 @@ impl PlanSystem {
                 .filter(|unit| unit.is_service() && is_notable(unit));
             Vec::from_iter(services.map(|unit| unit.id().trim_end_matches(".service").to_owned()))
         };
+        // Every user has sockets and timers that say nothing about this server.
+        let mut dependents = dependents::moving(&server.census)?;
+        dependents.retain(|name| {
+            let subject = Subject::parse(name);
+            subject.manager.engine.is_some() || subject.name.ends_with(".service")
+        });
         Ok(Layout {
             interface: lan.interface.clone(),
             host_address: lan.host.filter(|_| lan.is_configured),
             is_converted: false,
-            services: [running(Place::System), containers::moving(&server.census)?].concat(),
+            services: [running(Place::System), dependents].concat(),
             shared_services: running(Place::Both),
             host_services: running(Place::Host),
             moves: files
@@ -248,7 +258,7 @@ pub(super) fn is_moving(process: &Process, census: &Census) -> bool {
                 |(_, place): &(Unit, Place)| *place == Place::Host && groups.contains("/docker-");
             process.unit.is_empty()
                 && is_scope_of_service("/".as_ref(), &groups)
-                && !census.find(containers::ENGINE).is_some_and(stays)
+                && !census.find(containers::DOCKER).is_some_and(stays)
         }
     }
 }
@@ -329,6 +339,11 @@ impl Server {
             census,
             lan,
             files,
+            // The rules may be those of a unit that stays with the host.
+            firewall: match exceptions.units.is_empty() {
+                true => firewall::duties()?,
+                false => BTreeSet::new(),
+            },
             entries,
             mounts,
         })

@@ -293,6 +293,11 @@ impl Inside {
         })
     }
 
+    /// This server, before it is converted.
+    pub(super) fn host() -> Inside {
+        Inside("1".to_owned())
+    }
+
     /// Its root directory, with all its mounts.
     pub(super) fn root(&self) -> PathBuf {
         format!("/proc/{}/root", self.0).into()

@@ -7,13 +7,10 @@ use std::time::Duration;
 
 use super::health::{Holders, Record, Seen, State};
 use super::runtime::Inside;
-use super::subject::{Subject, systemctl};
-use super::{sessions, units};
+use super::subject::{Manager, Subject};
+use super::{journal, sessions, units};
 use crate::processes::Process;
 use crate::systemd::Unit;
-
-/// Lists the units that have failed lately, even if systemd has restarted them. The identifier is that of "Failed with result".
-const CRASHES: &str = "journalctl --quiet --since=-3min --output=cat --output-fields=UNIT,USER_UNIT MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c";
 
 /// The units that are active, failed or recorded.
 #[derive(Default)]
@@ -23,7 +20,7 @@ pub(super) struct Services {
     /// Those that would not exist after a boot.
     transient: BTreeSet<String>,
     /// The lingering users whose managers have responded.
-    users: BTreeSet<String>,
+    pub(super) users: BTreeSet<String>,
 }
 
 impl Services {
@@ -47,8 +44,9 @@ impl Services {
         record: &Record,
         user: Option<&str>,
     ) -> Result<(), program::Error> {
+        let manager = Manager::systemd(user);
         let show =
-            |arguments: &[&str]| units::show(inside.enter().args(systemctl(user)), arguments);
+            |arguments: &[&str]| units::show(inside.enter().args(manager.command(&[])), arguments);
         let mut found = show(&[
             "--state=active,failed",
             "*.service",
@@ -57,7 +55,7 @@ impl Services {
             "*.path",
             "*.mount",
         ])?;
-        let name = |unit: &Unit| Subject::unit(unit.id(), user).to_string();
+        let name = |unit: &Unit| manager.key(unit.id());
         self.transient.extend(
             found
                 .iter()
@@ -69,12 +67,8 @@ impl Services {
             units::is_tracked(unit) && (user.is_none() || !unit.id().ends_with(".mount"))
                 || units::is_lingering(&inside.root(), unit)
         });
-        let recorded = record.keys().filter_map(|name| match Subject::parse(name) {
-            subject @ (Subject::Unit(id) | Subject::UserUnit(id, _)) => {
-                (subject == Subject::unit(id, user)).then_some(id)
-            }
-            Subject::Container(_) => None,
-        });
+        let recorded = record.keys().map(|key| Subject::parse(key));
+        let recorded = recorded.filter_map(|unit| (unit.manager == manager).then_some(unit.name));
         let others =
             Vec::from_iter(recorded.filter(|id| !found.iter().any(|unit| unit.id() == *id)));
         if !others.is_empty() {
@@ -83,6 +77,15 @@ impl Services {
         self.units
             .extend(found.into_iter().map(|unit| (name(&unit), unit)));
         Ok(())
+    }
+
+    /// The units that the managers of users keep running, by their names in the record.
+    pub(super) fn of_users(&self) -> impl Iterator<Item = String> {
+        let running = self.units.iter().filter(|(name, unit)| {
+            let is_on_demand = units::is_on_demand(unit) || !unit.get("TriggeredBy").is_empty();
+            *name != unit.id() && unit.is_active() && !is_on_demand
+        });
+        running.map(|(name, _)| name.clone())
     }
 
     /// Gives each process the name of its unit in the record.
@@ -104,9 +107,7 @@ impl Services {
                 .split(['/', '\n'])
                 .rfind(|group| group.ends_with(".service"));
             let own = innermost.filter(|unit| *unit != process.unit);
-            process.unit = own.map_or(String::new(), |unit| {
-                Subject::UserUnit(unit, user).to_string()
-            });
+            process.unit = own.map_or(String::new(), |unit| Manager::systemd(Some(user)).key(unit));
         }
     }
 
@@ -128,7 +129,6 @@ impl Services {
         (all, held): (&[Process], &[(&Process, SocketAddr, bool)]),
         booted_at: Duration,
     ) -> BTreeMap<String, Seen> {
-        let crashes = Crashes::among(inside, self.units.values());
         let mut seen = BTreeMap::new();
         for (name, unit) in &self.units {
             let mut ports = Holders::new();
@@ -137,13 +137,16 @@ impl Services {
             }
             let own = all.iter().filter(|process| process.unit == *name);
             let described = Seen {
-                state: state_of(unit),
+                state: state_of(unit, || {
+                    journal::has_started_last(inside, Subject::parse(name))
+                }),
+                is_enabled: unit.is_enabled(),
                 has_run: unit.get("Type") != "oneshot"
                     && Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"))
                         > booted_at,
                 invocation: unit.get("InvocationID").to_owned(),
                 restarts: unit.number("NRestarts"),
-                is_cyclic: crashes.is_cyclic(unit),
+                is_cyclic: is_cyclic(inside, name, unit),
                 reload: unit.number("StateChangeTimestampMonotonic"),
                 processes: own.map(|process| process.id).collect(),
                 ports,
@@ -151,10 +154,13 @@ impl Services {
             };
             seen.insert(name.clone(), described);
         }
-        // While the manager of a user is expected but cannot tell, its units are neither forgotten nor restarted.
+        // While the manager of a user is expected but cannot tell, what it runs is neither forgotten nor restarted.
         for name in record.keys() {
-            if matches!(Subject::parse(name), Subject::UserUnit(_, user) if self.units.contains_key(&format!("user@{user}.service")))
-            {
+            let is_unknown = |user: &str| {
+                !self.users.contains(user)
+                    && self.units.contains_key(&format!("user@{user}.service"))
+            };
+            if Subject::parse(name).manager.user.is_some_and(is_unknown) {
                 seen.entry(name.clone()).or_default();
             }
         }
@@ -162,28 +168,19 @@ impl Services {
     }
 }
 
-/// The units that have failed lately.
-pub(super) struct Crashes(String);
-
-impl Crashes {
-    pub(super) fn among<'a>(inside: &Inside, mut units: impl Iterator<Item = &'a Unit>) -> Crashes {
-        let has_restarts = units.any(|unit| unit.number("NRestarts") > 0);
-        let listed = has_restarts.then(|| inside.enter().args(CRASHES.split(' ')).run().ok());
-        Crashes(listed.flatten().unwrap_or_default())
-    }
-
-    /// Whether `unit` is meant to run again and again.
-    pub(super) fn is_cyclic(&self, unit: &Unit) -> bool {
-        is_between_runs(unit)
-            || unit.number("NRestarts") > 0 && !self.0.lines().any(|id| id == unit.id())
-    }
+/// Whether `unit`, which has this `name` in the record, is meant to run again and again.
+pub(super) fn is_cyclic(inside: &Inside, name: &str, unit: &Unit) -> bool {
+    is_between_runs(unit)
+        || unit.number("NRestarts") > 0
+            && journal::has_restarted_without_failure(inside, Subject::parse(name))
 }
 
 fn is_between_runs(unit: &Unit) -> bool {
     unit.get("SubState") == "auto-restart" && unit.get("Result") == "success"
 }
 
-fn state_of(unit: &Unit) -> State {
+/// systemd forgets an inactive unit that is not enabled. `has_started_last` then tells an exit from a stop.
+fn state_of(unit: &Unit, has_started_last: impl Fn() -> bool) -> State {
     match unit.state() {
         _ if unit.is_active() => State::Active,
         _ if !unit.is_loaded() => State::Gone,
@@ -192,7 +189,7 @@ fn state_of(unit: &Unit) -> State {
         "failed" if units::has_failed_to_stop(unit) => State::Stopped,
         "failed" => State::Failed,
         "inactive" if unit.was_skipped() => State::Gone,
-        "inactive" if units::has_ended_by_itself(unit) => State::Ended,
+        "inactive" if units::has_ended_by_itself(unit, has_started_last) => State::Ended,
         "inactive" => State::Stopped,
         _ => State::Changing,
     }

@@ -69,8 +69,18 @@ impl Census {
             "*.path",
             "*.mount",
         ];
-        let mut units = show(Program::new("systemctl", &[]), &patterns)?;
+        // systemd has not loaded these, but an administrator could start them on the stale data.
+        let disabled = Program::new(
+            "systemctl",
+            &["list-unit-files", "--no-legend", "--state=disabled"],
+        );
+        let disabled = disabled.args(&patterns[1..]).expecting(&[0, 1]).run()?;
+        let disabled = disabled.lines().filter_map(|line| line.split(' ').next());
+        let names = disabled.filter(|name| !name.contains("@."));
+        let arguments = Vec::from_iter(patterns.into_iter().chain(["--"]).chain(names));
+        let mut units = show(Program::new("systemctl", &[]), &arguments)?;
         units.sort_by(|left, right| (left.stem(), left.id()).cmp(&(right.stem(), right.id())));
+        units.dedup_by(|left, right| left.id() == right.id());
         let placed = units.into_iter().filter(Unit::is_loaded).map(|unit| {
             let definition =
                 tree::read_settings(unit.get("FragmentPath").as_ref(), UNIT_FILE_BYTES_MAX);
@@ -122,10 +132,9 @@ impl Census {
     /// The units that must be active inside, as they are now.
     pub(super) fn expected(&self) -> Vec<String> {
         let is_expected = |(unit, place): &&(Unit, Place)| {
-            let is_on_demand = unit.get("Type") == "dbus" && !unit.is_enabled();
             let is_share = unit.id().ends_with(".mount") && is_share(unit.get("Type"));
             let is_needed = match place {
-                Place::System => !is_on_demand,
+                Place::System => !is_on_demand(unit),
                 Place::Both => is_share || is_listed(unit, OF_BOTH) && unit.is_enabled(),
                 Place::Host => false,
             };
@@ -177,12 +186,21 @@ pub(super) fn has_failed_to_stop(unit: &Unit) -> bool {
 }
 
 /// Whether an inactive service was not asked to stop. One that a socket or D-Bus starts may exit whenever it is idle.
-pub(super) fn has_ended_by_itself(unit: &Unit) -> bool {
+/// `has_started_last` decides if systemd remembers no run of it.
+pub(super) fn has_ended_by_itself(unit: &Unit, has_started_last: impl Fn() -> bool) -> bool {
     let time = |event| unit.number(&format!("{event}TimestampMonotonic"));
-    (time("InactiveExit") + 1..=time("ActiveExit")).contains(&time("ExecMainExit"))
-        && unit.get("RemainAfterExit") == "no"
+    unit.get("RemainAfterExit") == "no"
         && unit.get("TriggeredBy").is_empty()
         && unit.get("Type") != "dbus"
+        && match time("InactiveExit") {
+            0 => has_started_last(),
+            began => (began + 1..=time("ActiveExit")).contains(&time("ExecMainExit")),
+        }
+}
+
+/// Whether D-Bus starts it whenever it is needed.
+pub(super) fn is_on_demand(unit: &Unit) -> bool {
+    unit.get("Type") == "dbus" && !unit.is_enabled()
 }
 
 /// `definition` is the text of its unit file.

@@ -289,6 +289,18 @@ fn regression_a_server_that_exits_successfully_is_reported_but_a_job_is_not() {
 }
 
 #[test]
+fn a_server_that_has_exited_is_given_up_when_it_is_disabled() {
+    let ended = |is_enabled| Seen {
+        is_enabled,
+        ..state(State::Ended)
+    };
+    let mut watch = Watch::new();
+    assert_eq!(watch.web(0, ended(false)), "web Down");
+    assert_eq!(watch.web(10, ended(true)), "web Down");
+    assert_eq!(watch.web(20, ended(false)), "");
+}
+
+#[test]
 fn a_container_starts_again_after_a_restart_of_its_engine() {
     let mut watch = Watch::new();
     watch.web(0, active("a", &[80]));

@@ -450,6 +450,25 @@ fn regression_nothing_is_lost_silently() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn regression_a_kernel_is_updated_inside_and_no_service_starts_on_the_host() {
+    // Debian's installer writes this setting for a "targeted" initial RAM disk.
+    let setup = "echo MODULES=dep >/etc/initramfs-tools/conf.d/driver-policy; mkdir -p /lib/modules/1; touch /lib/modules/1/modules.{builtin,order}
+        echo CONFIG_RD_GZIP=y >/boot/config-1
+        printf '[Service]\nExecStart=sleep 1d\n[Install]\nWantedBy=multi-user.target\n' >/etc/systemd/system/seasonal.service";
+    let pair = Pair::of_office("initramfs-tools", setup);
+    pair.convert("10.77.1.100");
+    pair.inside(
+        "s1",
+        "update-initramfs -c -k 1; systemctl start seasonal; systemctl is-active seasonal",
+    );
+    pair.run(
+        "s1",
+        "systemctl start seasonal || true; ! systemctl is-active seasonal",
+    );
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn in_the_console() {
     needs::programs(&["node", "chromium"]);
     let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));

@@ -1,4 +1,4 @@
-//! Docker inside a system.
+//! Docker and Podman inside a system.
 
 use super::{INSIDE, Pair};
 
@@ -72,4 +72,53 @@ fn docker_runs_inside() {
     pair.until_client("curl -fsm 2 10.77.1.100:8001/page | grep early && curl -fsm 2 10.77.1.100:8002/page | grep late");
     pair.until("s2", &format!("{INSIDE} docker ps --format '{{{{.Names}}}}' | grep -v cycle | sort | xargs | grep -x 'early late worker'"));
     pair.inside("s2", "docker info | grep 'Storage Driver: overlay'; for name in early late; do docker exec $name sh -ec 'grep text /renamed; [ ! -e /motto ]'; done");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_containers_of_podman_need_no_unit() {
+    let marie = "chroot --userspec=1500 / setpriv --reset-env env XDG_RUNTIME_DIR=/run/user/1500";
+    // `lab exec` kills what its command leaves in its unit, and Podman stays there if it knows of one.
+    let podman = "env -u INVOCATION_ID podman";
+    let setup = [
+        // A lab may lack the controller for this limit.
+        r"printf '[containers]\npids_limit = 0\n' >/etc/containers/containers.conf".to_owned(),
+        IMAGE.replace("docker", podman),
+        start("early", 8001, "no").replace("docker", podman),
+        format!(
+            "{podman} run --detach --name worker --stop-signal KILL web sleep 1d
+            {podman} run --detach --restart always --name cycle --stop-signal KILL web sleep 3
+            useradd --uid 1500 --gid users --create-home marie; loginctl enable-linger marie; systemctl start user@1500
+            tar -cC /tmp/image . | {marie} {podman} import - web
+            {marie} {podman} run --detach --name own --network host --stop-signal KILL web httpd -f -p 8002"
+        ),
+    ];
+    let pair = Pair::of_office(
+        "podman runc netavark aardvark-dns catatonit nftables busybox-static uidmap dbus-user-session",
+        &setup.join("\n"),
+    );
+    let serves =
+        "curl -fsm 2 10.77.1.100:8001/page | grep early && curl -fsm 2 10.77.1.100:8002/motto";
+    pair.convert("10.77.1.100");
+    pair.until_client(serves);
+    pair.inside(
+        "s1",
+        "kill -KILL $(podman inspect --format '{{.State.Pid}}' worker early)",
+    );
+    pair.wait_reported("s1", "container worker of Podman does not run");
+    pair.run("s1", "sed -n 's/^ *next: //p' /tmp/status | head -n 1 | sh");
+    pair.until_client(serves);
+    pair.inside("s1", "systemd-run --scope podman start worker");
+    pair.wait_healthy();
+
+    pair.run("s1", "skcli module switchover office --wait 120");
+    pair.until_client(serves);
+    pair.wait_healthy();
+    pair.cut("s2");
+    pair.until_client(serves);
+    pair.power_on("s2");
+    pair.wait_healthy();
+    pair.inside("s1", "podman top worker; podman stop worker");
+    pair.until("s1", "! grep worker /sidekick-systems/office/units.json");
+    pair.wait_healthy();
 }

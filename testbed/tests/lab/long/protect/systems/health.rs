@@ -50,11 +50,12 @@ fn regression_failures_that_systemd_misses_are_reported() {
     pair.convert("10.77.1.100");
     pair.inside(
         "s1",
-        "systemd-run --unit=manual python3 -m http.server 8086; systemctl start invoices.timer; touch /run/poison; pkill -f 'http.server 808[3]'; pkill -xf 'python3 -m http.server 8084'; pkill -STOP -f /opt/opaqu[e]",
+        "systemd-run --unit=manual python3 -m http.server 8086; systemctl start invoices.timer; touch /run/poison; pkill -f 'http.server 808[3]'; pkill -xf 'python3 -m http.server 808[47]'; pkill -STOP -f /opt/opaqu[e]",
     );
     pair.until_client("bash -c ': >/dev/tcp/10.77.1.100/7100'");
     pair.wait_reported_late(&[
         "opaque.service does not respond on port 7100",
+        "spare.service does not run",
         "vendor.service does not listen on port 8083",
         "no service starts the program on port 8086",
         "worker.service keeps restarting",
@@ -68,15 +69,27 @@ fn regression_failures_that_systemd_misses_are_reported() {
     );
     pair.inside(
         "s1",
-        "systemctl stop manual; [ $(wc -l </root/invoices) = 1 ]; rm /run/poison; pkill -CONT -f /opt/opaqu[e]; systemctl restart vendor worker wrapper",
+        "systemctl stop manual; [ $(wc -l </root/invoices) = 1 ]; rm /run/poison; pkill -CONT -f /opt/opaqu[e]; systemctl restart spare vendor worker wrapper",
     );
     pair.wait_healthy();
-    pair.inside("s1", "systemctl stop vendor wrapper");
+    pair.inside("s1", "systemctl stop spare vendor wrapper");
     pair.until(
         "s1",
-        "! grep -e vendor -e wrapper /sidekick-systems/office/units.json",
+        "! grep -e spare -e vendor -e wrapper /sidekick-systems/office/units.json",
     );
     pair.wait_healthy();
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_crash_loop_is_reported_without_a_journal() {
+    let setup = r#"mkdir /etc/systemd/journald.conf.d; printf '[Journal]\nStorage=none\n' >/etc/systemd/journald.conf.d/none.conf
+        printf '[Service]\nExecStart=sh -c "until [ -e /run/poison ]; do sleep 1; done; sleep 9; exit 1"\nRestart=always\n' >/etc/systemd/system/worker.service
+        systemctl start worker"#;
+    let pair = Pair::of_office("", setup);
+    pair.convert("10.77.1.100");
+    pair.inside("s1", "touch /run/poison");
+    pair.wait_reported("s1", "worker.service keeps restarting");
 }
 
 #[test]
@@ -102,13 +115,14 @@ fn regression_the_services_of_a_user_are_watched() {
     let setup = format!(
         "useradd --uid 1500 --create-home marie; mkdir /srv/pages
         printf '[Service]\\nWorkingDirectory=/srv/pages\\nExecStart=python3 -m http.server 8085\\n[Install]\\nWantedBy=default.target\\n' >/etc/systemd/user/bot.service
-        loginctl enable-linger marie; systemctl start user@1500; {user} enable --now bot"
+        loginctl enable-linger marie; systemctl start user@1500; {user} enable --now bot
+        printf '[Service]\\nExecStart=sleep 1d\\n' >/etc/systemd/user/manual.service; {user} start manual"
     );
     let pair = Pair::of_office("", &setup);
     pair.convert("10.77.1.100");
     pair.inside(
         "s1",
-        &format!("rmdir /srv/pages; {user} kill --signal KILL bot"),
+        &format!("{user} is-active manual; rmdir /srv/pages; {user} kill --signal KILL bot"),
     );
     pair.wait_reported("s1", "bot.service of user 1500 does not run");
     pair.run(

@@ -27,10 +27,11 @@ while True:
 PROGRAM
 unit opaque 'ExecStart=python3 /opt/opaque'
 unit wrapper 'ExecStart=sh -c "python3 -m http.server 8084; true"' '[Install]' WantedBy=multi-user.target
+unit spare 'ExecStart=python3 -m http.server 8087'
 unit worker 'ExecStart=sh -c "while [ ! -e /run/poison ]; do sleep 1; done; sleep 5; exit 1"' Restart=always
 unit cycle 'ExecStart=sleep 3' Restart=always '[Install]' WantedBy=multi-user.target
 unit invoices 'ExecStart=sh -c "echo sent >>/root/invoices; sleep 15; exit 1"'
 printf '[Timer]\nOnActiveSec=1\nAccuracySec=1\n' >/etc/systemd/system/invoices.timer
 systemctl daemon-reload
 systemctl --quiet enable wrapper cycle
-systemctl start vendor opaque wrapper worker cycle
+systemctl start vendor opaque wrapper spare worker cycle

@@ -1,0 +1,163 @@
+//! Proves that a converted system runs what its server ran.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Conversion, POLL_INTERVAL, PORTS_MAX, Stage};
+use crate::error::{Error, Result};
+use crate::processes;
+use crate::profile::Profile;
+use crate::system::System;
+use crate::system::containers::Engines;
+use crate::system::firewall::{self, Duty};
+use crate::system::health::State;
+use crate::system::runtime::{self, Inside, Life};
+use crate::system::services::{self, Services};
+
+const PROOF_DEADLINE: Duration = Duration::from_secs(180);
+/// A unit that has kept failing for this long has been restarted three times.
+const FAILURE_MAX: Duration = Duration::from_secs(45);
+/// A service that crashes soon after its start must not pass the proof.
+const STABLE_MIN: Duration = Duration::from_secs(5);
+
+/// Waits until the units and ports of the former server are back inside. Does nothing for a system that has passed this.
+#[derive(Serialize, Deserialize)]
+pub struct ProveSystem(pub System);
+
+impl ProveSystem {
+    pub(crate) fn run(self, _: &Path) -> Result<()> {
+        let system = &self.0;
+        let conversion = Conversion::read(&system.settings.directory)?;
+        let Some(mut conversion) =
+            conversion.filter(|conversion| conversion.stage == Stage::Committed)
+        else {
+            return Ok(());
+        };
+        let (began, mut sound_at) = (Instant::now(), Instant::now());
+        let (mut starts, mut engines) = (Vec::new(), Engines::default());
+        loop {
+            let lack = |text: &str, has_failure| Finding {
+                lacks: vec![text.to_owned()],
+                has_failure,
+                ..Finding::default()
+            };
+            let mut finding = match system.life()? {
+                Life::Running(_) => system
+                    .compare(&conversion, &mut engines)
+                    .unwrap_or_else(|error| lack(&error.why, false)),
+                Life::Changing => lack("it keeps rebooting", false),
+                Life::PoweredOff | Life::Dead => lack("it does not boot", true),
+            };
+            if finding.lacks.is_empty() {
+                let Some((unit, _)) = finding.starts.iter().find(|start| !starts.contains(*start))
+                else {
+                    return conversion.advance(Stage::Proven);
+                };
+                finding.lacks.push(format!("{unit} keeps restarting"));
+                let is_first = starts.is_empty();
+                starts = finding.starts;
+                std::thread::sleep(STABLE_MIN);
+                if is_first {
+                    continue;
+                }
+            }
+            if !finding.has_failure {
+                sound_at = Instant::now();
+            }
+            if sound_at.elapsed() > FAILURE_MAX || began.elapsed() > PROOF_DEADLINE {
+                let journal = conversion.files.inside("/var/log/journal".as_ref());
+                let log = module::shell_words(&[
+                    "journalctl",
+                    "-e",
+                    "--directory",
+                    &journal.to_string_lossy(),
+                ]);
+                return Err(Error::new(
+                    format!("in the container, {}", finding.lacks.join("; ")),
+                    format!("{log}    # --without UNIT leaves a unit with the host"),
+                ));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+/// How a system compares with its former server.
+#[derive(Default)]
+struct Finding {
+    /// What has not come back yet.
+    lacks: Vec<String>,
+    /// Whether that is unlikely to change.
+    has_failure: bool,
+    /// Each expected unit and container, with a text that is different for each start.
+    starts: Vec<(String, String)>,
+}
+
+impl System {
+    /// How its ports respond. The calling thread stays in its network.
+    pub(crate) fn profile(&self) -> Result<Profile> {
+        runtime::join_network(&self.module)?;
+        Ok(Profile::of_ports(
+            &processes::within(&self.unit()),
+            None,
+            PORTS_MAX,
+        ))
+    }
+
+    fn compare(&self, conversion: &Conversion, engines: &mut Engines) -> Result<Finding> {
+        let (inside, record) = (Inside::of(&self.module)?, conversion.record());
+        let services = Services::list(&inside, &record)?;
+        let all = processes::within(&self.unit());
+        let (containers, outcome) = engines.observe(
+            &inside,
+            (&services, &all),
+            &record,
+            conversion.copied_unix_s,
+        );
+        let mut finding = Finding::default();
+        for name in record.into_keys() {
+            let (lack, has_failure, start) =
+                match (services.units.get(&name), containers.get(&name)) {
+                    (Some(unit), _) if services::is_cyclic(&inside, &name, unit) => continue,
+                    (Some(unit), _) => {
+                        // A job that has nothing to do in a container is no loss.
+                        let is_back =
+                            unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot";
+                        let has_failure = !["", "success"].contains(&unit.get("Result"));
+                        let lack = (!is_back).then(|| format!("is {}", unit.state()));
+                        (lack, has_failure, unit.get("InvocationID"))
+                    }
+                    // One that has ended has finished its job.
+                    (None, Some(seen)) if seen.state == State::Ended || seen.is_cyclic => continue,
+                    (None, Some(seen)) => {
+                        let lack = (seen.state != State::Active).then(|| "does not run".to_owned());
+                        (lack, seen.state == State::Failed, seen.invocation.as_str())
+                    }
+                    (None, None) => (Some("is missing".to_owned()), false, ""),
+                };
+            finding.has_failure |= lack.is_some() && has_failure;
+            finding
+                .lacks
+                .extend(lack.map(|lack| format!("{name} {lack}")));
+            finding.starts.push((name, start.to_owned()));
+        }
+        if !finding.lacks.is_empty() {
+            finding.lacks.extend(outcome.err().map(|error| error.why));
+        }
+        if finding.lacks.is_empty() {
+            finding.lacks = conversion.profile.differences(&self.profile()?);
+        }
+        if finding.lacks.is_empty() {
+            finding.lacks.extend(
+                conversion
+                    .firewall
+                    .difference(&firewall::duties()?)
+                    .map(Duty::describe_loss),
+            );
+            finding.has_failure = !finding.lacks.is_empty();
+        }
+        Ok(finding)
+    }
+}
