@@ -162,6 +162,12 @@ fn require_supported(unit: &Unit, processes: &[Process]) -> Result<()> {
             shell_words(&["systemctl", "edit", name])
                 + "    # set DynamicUser=no and User= to a system account, then restart it",
         )
+    } else if name.starts_with("snap.") {
+        (
+            "is a snap, whose data directory changes with each automatic refresh",
+            "install the application from a package or as a Compose project, and protect that"
+                .to_owned(),
+        )
     } else if unit.get("Transient") == "yes" {
         (
             "is transient, so it could not be started again",
@@ -252,6 +258,12 @@ mod tests {
 
     fn unit(text: &str) -> Unit {
         Unit::parse(&text.replace(' ', "\n"))
+    }
+
+    #[test]
+    fn regression_a_snap_is_refused() {
+        let refusal = require_supported(&unit("Id=snap.wekan.mongodb.service"), &[]).unwrap_err();
+        assert!(refusal.why.contains("is a snap"), "{refusal}");
     }
 
     /// Prints the recorded blocks of the units that its arguments name or match.
