@@ -212,6 +212,11 @@ impl Report {
         }
     }
 
+    /// Whether an observer may restart parts of the application. A slow standby stalls them, which a restart would not cure.
+    pub fn may_repair(&self) -> bool {
+        !self.in_maintenance && !self.are_checkers_off && !self.is_peer_slow
+    }
+
     /// True when a balancer may send clients here.
     pub fn takes_clients(&self) -> bool {
         match &self.farm {

@@ -145,7 +145,30 @@ impl Container {
 
     /// Whether a command may be waiting for its end.
     pub(crate) fn is_attached(&self) -> bool {
+        // Podman keeps that only in the command that has created it.
+        let words = items(&self.json["Config"]["CreateCommand"]).map(text);
+        let words = Vec::from_iter(words.skip_while(|word| !["create", "run"].contains(word)));
+        let detaches = |word: &&str| match word.strip_prefix('-') {
+            Some("-detach" | "-detach=true") => true,
+            Some(letters) => letters
+                .trim_start_matches(['i', 'P', 'q', 't'])
+                .starts_with('d'),
+            None => false,
+        };
+        let options =
+            words.strip_suffix(&Vec::from_iter(items(&self.json["Config"]["Cmd"]).map(text))[..]);
         self.json["Config"]["AttachStdout"] == true
+            || words.first() == Some(&"run") && !options.unwrap_or(&words).iter().any(detaches)
+    }
+
+    /// Podman before version 5, whose signal is a number, does not show whether a stop was requested.
+    pub(crate) fn hides_stops(&self) -> bool {
+        self.json["Config"]["StopSignal"].is_number()
+    }
+
+    /// The process of Podman that watches it.
+    pub(crate) fn monitor(&self) -> Option<u32> {
+        self.json["State"]["ConmonPid"].as_u64()?.try_into().ok()
     }
 
     pub(crate) fn status(&self) -> &str {
@@ -298,8 +321,8 @@ impl Container {
     }
 
     /// Podman creates such a container with its pod.
-    pub(super) fn is_pod_infrastructure(&self) -> bool {
-        self.json["IsInfra"] == true
+    pub(crate) fn is_pod_infrastructure(&self) -> bool {
+        self.json["IsInfra"] == true || self.json["IsService"] == true
     }
 
     /// The ID or name of the container whose network it uses.

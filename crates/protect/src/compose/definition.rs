@@ -156,6 +156,10 @@ impl Definition {
                 }
                 body["NetworkingConfig"] = json!({ "EndpointsConfig": initial });
                 body["Image"] = image.into();
+                // An engine reports an entry point that was cleared as null, which in a request means that of the image.
+                if body["Entrypoint"].is_null() {
+                    body["Entrypoint"] = json!([]);
+                }
                 // Docker refuses a limit above the processors of this server, which may have fewer than the other.
                 if let Some(limit @ 1..) = body["HostConfig"]["NanoCpus"].as_u64()
                     && let Some(count) = client.request("GET", "/info", b"")?["NCPU"].as_u64()
@@ -296,6 +300,9 @@ fn self_contained(original: Vec<String>, container: &Container) -> Vec<String> {
                         .map(|it| format!("--env={it}")),
                 );
             }
+            // A failover must neither need the registry nor start a newer image.
+            "--pull" => _ = words.next(),
+            option if option.starts_with("--pull=") => {}
             "--env-file" => {
                 words.next();
                 arguments.extend(environment().map(|it| format!("--env={it}")));
@@ -340,7 +347,9 @@ mod tests {
         let web = with_volumes(
             json!({ "Config": { "Env": ["PATH=/bin", "KEY=a=b"], "Cmd": ["serve", "-d", "-e", "KEY"] } }),
         );
-        let typed = "-d -e KEY -e UNSET -v shop_db:/db web serve -d -e KEY".split(' ');
+        let typed =
+            "-d --pull always --pull=newer -e KEY -e UNSET -v shop_db:/db web serve -d -e KEY"
+                .split(' ');
         let once = self_contained(typed.map(str::to_owned).collect(), &web);
         assert_eq!(
             once.join(" "),

@@ -21,6 +21,9 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// A stop lasts as long as the container allows, and a creation may copy files into a new volume.
 const DEADLINE: Duration = Duration::from_secs(1800);
 
+/// The default of both engines.
+const STOP_TIMEOUT_S: i64 = 10;
+
 /// The engine of root.
 #[derive(Clone, Copy)]
 pub struct Client(pub Engine);
@@ -39,6 +42,11 @@ pub struct Store {
 /// Names an image by its ID. The image store of containerd does not take the digits alone.
 pub(super) fn reference(id: &str) -> String {
     format!("sha256:{id}")
+}
+
+/// Docker adds the default tag to the name of a plugin, and a container may omit it.
+pub(super) fn plugin_name(name: &str) -> &str {
+    name.trim_end_matches(":latest")
 }
 
 impl Client {
@@ -151,10 +159,21 @@ impl Client {
         let directory = info["DockerRootDir"]
             .as_str()
             .unwrap_or(text(&info["store"]["graphRoot"]));
+        // `info` lists only the logging drivers that are built in.
+        let installed = match self.0 {
+            Engine::Docker => self.list(&[
+                "plugin",
+                "ls",
+                "--filter=enabled=true",
+                "--format={{.Name}}",
+            ])?,
+            Engine::Podman => BTreeSet::new(),
+        };
         Ok(Store {
             plugins: fields(&info["Runtimes"])
                 .map(|it| it.0.clone())
                 .chain(items(&info["Plugins"]["Log"]).map(|it| text(it).to_owned()))
+                .chain(installed.iter().map(|name| plugin_name(name).to_owned()))
                 .collect(),
             directory: Path::new(directory)
                 .canonicalize()
@@ -225,6 +244,29 @@ impl Client {
         }
         all.sort_by_key(Container::created_unix_s);
         Ok(all)
+    }
+
+    /// The arguments that list the requests to stop or kill `container` within its stop timeout before its exit.
+    pub(crate) fn stop_events(self, container: &Container) -> [String; 6] {
+        let timeout_s = container.json["Config"]["StopTimeout"].as_i64();
+        let since = container.finished_unix_s() - timeout_s.unwrap_or(STOP_TIMEOUT_S).max(1) - 1;
+        [
+            "events",
+            &format!("--since={since}"),
+            self.until_now(),
+            &format!("--filter=container={}", container.id()),
+            "--filter=event=kill",
+            "--filter=event=stop",
+        ]
+        .map(str::to_owned)
+    }
+
+    /// The option with which `events` does not wait for later ones.
+    pub(crate) fn until_now(self) -> &'static str {
+        match self.0 {
+            Engine::Docker => "--until=0s",
+            Engine::Podman => "--stream=false",
+        }
     }
 
     /// Calls the Docker API, for what no command offers.

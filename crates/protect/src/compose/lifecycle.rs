@@ -72,7 +72,7 @@ pub struct ResumeStack(pub Stack);
 impl ResumeStack {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
         // This also records the last changes, which a start would otherwise undo.
-        if let Verdict::Halted(_) = ObserveStack(self.0.clone()).run(root)?.verdict {
+        if let Verdict::Halted(_) = ObserveStack::passive(self.0.clone()).run(root)?.verdict {
             let _lock = self.0.guard(root).lock()?;
             Start::run(&self.0, root, Occasion::Resume)?;
         }

@@ -18,7 +18,12 @@ use crate::{Error, Result};
 
 /// Records the containers, and judges them.
 #[derive(Serialize, Deserialize)]
-pub struct ObserveStack(pub Stack);
+pub struct ObserveStack {
+    /// The projects.
+    pub stack: Stack,
+    /// Whether it may restart single containers while the operator has stopped others.
+    pub may_repair: bool,
+}
 
 /// The result of [`ObserveStack`].
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -29,13 +34,19 @@ pub struct StackState {
     pub ports: Vec<SocketAddr>,
     /// The IDs of the containers and their images. A change makes an [`AuditStack`] due.
     pub parts: BTreeSet<String>,
-    /// The containers that run an earlier image than before a failover.
+    /// The containers that release 0.4 has started with an earlier image than before a failover.
     pub substitutes: Vec<String>,
 }
 
 impl ObserveStack {
+    /// Restarts nothing.
+    pub fn passive(stack: Stack) -> ObserveStack {
+        let may_repair = false;
+        ObserveStack { stack, may_repair }
+    }
+
     pub(crate) fn run(self, root: &Path) -> Result<StackState> {
-        let (stack, client, guard) = (&self.0, self.0.client(), self.0.guard(root));
+        let (stack, client, guard) = (&self.stack, self.stack.client(), self.stack.guard(root));
         if let Err(error) = client.require_running() {
             return Ok(StackState {
                 verdict: Verdict::Failed(error, true),
@@ -45,7 +56,7 @@ impl ObserveStack {
             });
         }
         let _lock = guard.lock()?;
-        let containers = stack.track(root)?;
+        let mut containers = stack.track(root)?;
         // After the listing, which otherwise could show what fencing has done.
         if !guard.has(Flag::Primary) || !guard.has(Flag::Started) {
             return Err(Error::new(
@@ -56,12 +67,19 @@ impl ObserveStack {
                 "",
             ));
         }
+        correct_stops(stack, &mut containers)?;
         let record = record(stack, root, &containers)?;
         let judge = Judge {
             client,
             module: &stack.module,
             now_unix_s: now_unix_s(),
         };
+        if self.may_repair && !guard.has(Flag::Frozen) {
+            for container in judge.repairs(&record, &containers) {
+                // The verdict names it until it works.
+                let _ = client.run(&["restart", container.id()]);
+            }
+        }
         let entries = || record.containers.iter();
         let ports = containers
             .iter()
@@ -80,6 +98,26 @@ impl ObserveStack {
                 .collect(),
         })
     }
+}
+
+/// A container that has outlived a signal counts as stopped only if another request has preceded its exit.
+fn correct_stops(stack: &Stack, containers: &mut [Container]) -> Result<()> {
+    let record = Record::load(stack)?.unwrap_or_default();
+    for container in containers {
+        let entry = record.containers.get(container.name());
+        if container.has_exited()
+            && container.is_stopped_on_request
+            && entry.is_some_and(|entry| entry.history.is_signalled)
+        {
+            let events = stack
+                .client()
+                .command(&[])
+                .args(stack.client().stop_events(container));
+            // An engine that logs no events is taken at its word.
+            container.is_stopped_on_request = !events.run().is_ok_and(|events| events.is_empty());
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn record(stack: &Stack, root: &Path, containers: &[Container]) -> Result<Record> {

@@ -18,7 +18,6 @@ use crate::error::{Context as _, Error, Result};
 const VERSION: u32 = 1;
 /// A container that is missing for this long, while others of its project run, was removed on purpose.
 const FORGET_AFTER_S: i64 = 20;
-const EARLIER_IMAGES_MAX: usize = 4;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -57,9 +56,12 @@ pub(super) struct Image {
     pub(super) name: String,
     /// The ID that `name` stands for, which differs after a pull or a build.
     pub(super) tagged: Option<String>,
-    /// Those of its predecessors, newest first.
-    pub(super) earlier: Vec<String>,
-    /// It runs one of those, because a failover came before the copy of its image.
+    /// Its name with a digest, under which a registry has it.
+    #[serde(default)]
+    pub(super) in_registry: Option<String>,
+    /// Release 0.4 requires this list of images to start instead. A new entry has none.
+    earlier: Vec<String>,
+    /// That release has started one of those, because a failover came before the copy of its image.
     pub(super) is_substitute: bool,
 }
 
@@ -100,14 +102,6 @@ fn digest(container: &Container) -> String {
 
 impl Entry {
     fn new(container: &Container, definition: Definition, before: Option<Entry>) -> Entry {
-        let mut earlier = Vec::from_iter(
-            before
-                .iter()
-                .flat_map(|it| [&it.image.id].into_iter().chain(&it.image.earlier))
-                .cloned(),
-        );
-        earlier.dedup();
-        earlier.truncate(EARLIER_IMAGES_MAX);
         let updated = before
             .clone()
             .filter(|it| it.instances.contains_key(container.id()));
@@ -118,7 +112,6 @@ impl Entry {
             image: Image {
                 id: container.image_id().to_owned(),
                 name: container.image_name().to_owned(),
-                earlier,
                 ..Image::default()
             },
             restart_policy: before
@@ -218,6 +211,14 @@ impl Record {
                     Definition::read(client, container, containers)?,
                     self.containers.remove(name),
                 );
+                // The image of a running container may have been removed.
+                let image = client
+                    .inspect("image", [container.image_id()])
+                    .unwrap_or_default();
+                let digest = image
+                    .first()
+                    .and_then(|image| image["RepoDigests"][0].as_str());
+                entry.image.in_registry = digest.map(str::to_owned);
                 entry.dependencies = container.dependencies(containers);
                 entry.directories = entry
                     .mounts

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Stack;
 use super::container::text;
-use super::engine::{Client, Store, reference};
+use super::engine::{Client, Store, plugin_name, reference};
 use super::guard::Flag;
 use super::record::Record;
 use super::resources::Resources;
@@ -21,6 +21,8 @@ use crate::tree;
 const REPOSITORY: &str = "localhost/sidekick";
 /// The store of containerd reports the compressed size of an image, and keeps it unpacked too.
 const UNPACKED_FACTOR: u64 = 4;
+/// That store keeps the images here, whatever the data directory of Docker is.
+const CONTAINERD_ROOT: &str = "/var/lib/containerd";
 
 /// What the containers need besides their data.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -97,7 +99,9 @@ impl Needs {
         let mut store = client.store()?;
         let hosts = || containers.iter().map(|it| &it.json["HostConfig"]);
         store.plugins.retain(|name| {
-            hosts().any(|it| it["Runtime"] == **name || it["LogConfig"]["Type"] == **name)
+            hosts().any(|host| {
+                host["Runtime"] == **name || plugin_name(text(&host["LogConfig"]["Type"])) == name
+            })
         });
         let wanted = Vec::from_iter(used.chain(pulled).filter(|it| present.remove(it.0)));
         let found = client.inspect("image", wanted.iter().map(|it| it.0.as_str()))?;
@@ -323,7 +327,11 @@ impl PrepareStandby {
             return Ok(());
         };
         let client = self.stack.client();
-        let (needed, directory) = (sizes().sum::<u64>() + largest, client.store()?.directory);
+        let (needed, store) = (sizes().sum::<u64>() + largest, client.store()?);
+        let directory = match Path::new(CONTAINERD_ROOT).canonicalize() {
+            Ok(directory) if store.is_containerd => directory,
+            _ => store.directory,
+        };
         let disk = rustix::fs::statvfs(&directory).at("read", &directory)?;
         match disk.f_bavail.saturating_mul(disk.f_frsize) {
             free if free >= needed => Ok(()),
@@ -391,7 +399,7 @@ impl Needs {
         {
             client.run(&["tag", &reference(id), tag])?;
         }
-        // Until then, a failover self the earlier images.
+        // Until then, an operator may choose the earlier images after a failover.
         if self.removed.is_empty() && wanted.values().all(|it| present.contains(*it)) {
             release_images(client, held.iter().filter(|it| !wanted.contains_key(*it)));
         }

@@ -1,10 +1,12 @@
 //! Decides what the state of the containers means for their module. Pure.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
 use super::container::Container;
 use super::engine::Client;
-use super::record::{Record, by_name};
+use super::record::{Entry, Record, by_name};
 use super::sidecar;
 use crate::Error;
 
@@ -29,6 +31,9 @@ pub(super) struct History {
     pub(super) was_healthy: bool,
     /// The count of its restarts when it was last stable.
     stable_restarts: u64,
+    /// It was running after a signal. An engine takes any signal for a request to stop, also that of a reload.
+    #[serde(default)]
+    pub(super) is_signalled: bool,
 }
 
 /// The state of all containers, from best to worst.
@@ -42,7 +47,7 @@ pub enum Verdict {
     Broken(Error),
     /// One has worked, and has failed. The flag is false while it may have recovered.
     Failed(Error, bool),
-    /// An operator has stopped or removed one, which explains any other failure.
+    /// An operator has stopped or removed one, or its image is missing. A restart of the module would undo that, or would not help.
     Halted(Error),
 }
 
@@ -54,6 +59,7 @@ impl History {
             has_worked: false,
             was_healthy: false,
             stable_restarts: 0,
+            is_signalled: false,
         }
     }
 
@@ -80,6 +86,10 @@ impl History {
             && (is_job || !is_service);
         self.is_wanted = container.is_active() || self.is_wanted && !has_finished;
         self.has_run |= is_running;
+        self.is_signalled = match is_running {
+            true => container.is_stopped_on_request,
+            false => self.is_signalled && !container.is_stopped_on_request,
+        };
         self.was_healthy |= is_running && container.health() == "healthy";
         self.has_worked = !is_job && (self.has_worked || self.was_healthy || is_stable);
         if is_stable || container.restarts() < self.stable_restarts {
@@ -97,6 +107,65 @@ pub(super) struct Judge<'a> {
 
 impl Judge<'_> {
     pub(super) fn all(&self, record: &Record, containers: &[Container]) -> Verdict {
+        let worse = |left: Verdict, right: Verdict| match (left, right) {
+            (Verdict::Running(left), Verdict::Running(right)) => Verdict::Running(left + right),
+            (left, right) => std::cmp::max_by_key(right, left, Verdict::rank),
+        };
+        let verdicts = self.each(record, containers);
+        match verdicts.values().cloned().reduce(worse) {
+            Some(Verdict::Halted(mut finding)) => {
+                for verdict in verdicts.values() {
+                    if let Verdict::Broken(other) | Verdict::Failed(other, _) = verdict {
+                        finding.why += &format!("; {}", other.why);
+                    }
+                }
+                Verdict::Halted(finding)
+            }
+            Some(verdict) => verdict,
+            None => Verdict::Halted(Error::new(
+                "no container runs",
+                self.client.hint(&["compose", "up", "-d"]),
+            )),
+        }
+    }
+
+    /// The failed containers to restart singly, because a halted one keeps the module from restarting. Those that need it are excused.
+    pub(super) fn repairs<'a>(
+        &self,
+        record: &Record,
+        containers: &'a [Container],
+    ) -> Vec<&'a Container> {
+        let (verdicts, mut excused) = (self.each(record, containers), BTreeSet::new());
+        for name in record.start_order().concat() {
+            let mut needed = record.containers[&name].dependencies.keys();
+            if matches!(verdicts.get(name.as_str()), Some(Verdict::Halted(_)))
+                || needed.any(|other| excused.contains(other))
+            {
+                excused.insert(name);
+            }
+        }
+        let is_due = |container: &&Container| {
+            let has_lasted = match container.status() {
+                "running" => self.now_unix_s - container.started_unix_s() >= STABLE_AFTER_S,
+                _ => {
+                    container.has_exited()
+                        && self.now_unix_s - container.finished_unix_s()
+                            >= FAILURE_GRACE.as_secs() as i64
+                }
+            };
+            has_lasted
+                && !excused.is_empty()
+                && !excused.contains(container.name())
+                && matches!(
+                    verdicts.get(container.name()),
+                    Some(Verdict::Failed(_, true))
+                )
+        };
+        by_name(containers).into_values().filter(is_due).collect()
+    }
+
+    /// For each container that should run, by name.
+    fn each<'a>(&self, record: &'a Record, containers: &[Container]) -> BTreeMap<&'a str, Verdict> {
         let present = by_name(containers);
         let last_start_unix_s = containers
             .iter()
@@ -106,7 +175,7 @@ impl Judge<'_> {
         // Until then, a health check may fail only because another container was stopped.
         let settled_unix_s = last_start_unix_s.unwrap_or(0) + FAILURE_GRACE.as_secs() as i64;
         let wanted = record.containers.iter().filter(|it| it.1.history.is_wanted);
-        let verdicts = wanted.map(|(name, entry)| match present.get(name.as_str()) {
+        let verdict = |name: &str, entry: &Entry| match present.get(name) {
             Some(container) => match sidecar::lost_network(container, entry, &present) {
                 Some(owner) if container.status() == "running" => {
                     let may_recover = entry.history.has_worked
@@ -115,29 +184,22 @@ impl Judge<'_> {
                 }
                 _ => self.one(container, &entry.history, settled_unix_s),
             },
-            None if entry.instances.is_empty() => Verdict::Broken(Error::new(
+            None if entry.instances.is_empty() => Verdict::Halted(Error::new(
                 format!(
                     "{name} could not be created from its image {}",
                     entry.image.name
                 ),
-                self.client
-                    .hint(&["compose", "up", "-d", "--force-recreate"]),
+                self.client.hint(&["compose", "up", "-d"])
+                    + "    # after pulling or building that image here; otherwise an older one runs on the data",
             )),
             None => Verdict::Halted(Error::new(
                 format!("{name} was removed"),
                 format!("skcli module restart {}", self.module),
             )),
-        });
-        let worse = |a: Verdict, b: Verdict| match (a, b) {
-            (Verdict::Running(a), Verdict::Running(b)) => Verdict::Running(a + b),
-            (a, b) => std::cmp::max_by_key(b, a, Verdict::rank),
         };
-        verdicts.reduce(worse).unwrap_or_else(|| {
-            Verdict::Halted(Error::new(
-                "no container runs",
-                self.client.hint(&["compose", "up", "-d"]),
-            ))
-        })
+        wanted
+            .map(|(name, entry)| (name.as_str(), verdict(name, entry)))
+            .collect()
     }
 
     fn disconnected(&self, name: &str, owner: &Container, may_recover: bool) -> Verdict {

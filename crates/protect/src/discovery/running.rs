@@ -144,5 +144,5 @@ fn observe(root: &Path, settings: &module::Compose) -> Result<StackState> {
         coverage: Coverage::default(),
         addresses: Vec::new(),
     };
-    ObserveStack(stack).run(root)
+    ObserveStack::passive(stack).run(root)
 }

@@ -15,6 +15,8 @@ use crate::{Error, Result};
 
 /// After this time a container starts although what it needs is not ready.
 const DEPENDENCY_WAIT_MAX: Duration = Duration::from_secs(600);
+/// The other containers wait for so long at most, while missing images are pulled.
+const PULLS_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq)]
@@ -105,7 +107,7 @@ impl<'a> Start<'a> {
         if !networks.outdated.is_empty() {
             self.record.resources.create_networks(self.stack)?;
         }
-        let images = client.image_ids()?;
+        let images = self.complete_images()?;
         // After a crash, a container that is half created must not pass for a change by the operator.
         if kept.len() < order.len() && self.record.writer.take().is_some() {
             self.save();
@@ -138,6 +140,31 @@ impl<'a> Start<'a> {
                 .try_for_each(|(name, id)| client.run(&["tag", &reference(id), name]).map(drop))?;
         }
         Ok(())
+    }
+
+    /// Pulls the recorded images that have not been copied, by their digests. Returns the IDs of all images.
+    fn complete_images(&mut self) -> Result<BTreeSet<String>> {
+        let present = self.client.image_ids()?;
+        let images = self.record.containers.values().map(|entry| &entry.image);
+        let missing = images.filter(|image| !present.contains(&image.id));
+        let names = BTreeSet::from_iter(missing.filter_map(|image| image.in_registry.as_ref()));
+        if names.is_empty() {
+            return Ok(present);
+        }
+        let deadline = Instant::now() + PULLS_MAX;
+        for name in names {
+            let pull = self.client.command(&["pull", "--quiet", "--", name]);
+            self.log.push(
+                match pull
+                    .within(deadline.saturating_duration_since(Instant::now()))
+                    .run()
+                {
+                    Ok(_) => format!("pulled {name}"),
+                    Err(error) => format!("warning: could not pull {name}: {error}"),
+                },
+            );
+        }
+        self.client.image_ids()
     }
 
     /// Removes the containers that Compose has replaced or removed on the other server. Their volumes stay.
@@ -182,15 +209,11 @@ impl<'a> Start<'a> {
         };
         if !images.contains(&entry.image.id) {
             entry.instances.clear();
-            let Some(earlier) = entry.image.earlier.iter().find(|it| images.contains(*it)) else {
-                // Its service is probably new, and the others have run without it. The status reports it.
-                self.log.push(format!(
-                    "warning: the image of {name} has not reached this server"
-                ));
-                return Ok(());
-            };
-            (entry.image.id, entry.image.is_substitute) = (earlier.clone(), true);
-            self.log.push(format!("warning: the newest image of {name} had not reached this server; it runs the one before"));
+            // An older image could damage the data that this one has used. The status reports it.
+            self.log.push(format!(
+                "warning: the image of {name} has not reached this server"
+            ));
+            return Ok(());
         }
         // As Compose does for those that are not replicated. The engine reports a failure.
         for directory in &entry.directories {

@@ -136,6 +136,41 @@ fn regression_only_a_current_failure_of_a_health_check_restarts_the_module() {
 }
 
 #[test]
+fn regression_a_stopped_container_excuses_only_those_that_need_it() {
+    let mut record = sample();
+    for (name, entry) in &mut record.containers {
+        entry.history.is_wanted = name != "shop-job-1";
+        entry.history.has_worked = true;
+    }
+    // All have exited with an error at time 0, and web needs db.
+    for (stopped, now_unix_s, expected) in [
+        ("worker", 15, "shop-db-1 shop-web-1"),
+        ("worker", 14, ""),
+        ("db", 15, "shop-worker-1"),
+        ("none", 15, ""),
+    ] {
+        let all = ["db", "web", "worker"].map(|service| {
+            let mut container = container(service, "exited");
+            container.json["State"]["ExitCode"] = 1.into();
+            container.is_stopped_on_request = service == stopped;
+            container
+        });
+        let judge = Judge {
+            client: Client(module::Engine::Docker),
+            module: "shop",
+            now_unix_s,
+        };
+        let repairs = judge.repairs(&record, &all).into_iter();
+        assert_eq!(
+            Vec::from_iter(repairs.map(Container::name)).join(" "),
+            expected
+        );
+        let verdict = format!("{:?}", judge.all(&record, &all));
+        assert!(verdict.contains("has exited with status 1"), "{verdict}");
+    }
+}
+
+#[test]
 fn a_removed_service_is_forgotten_but_a_removed_project_is_not() {
     let mut stopping = container("db", "running");
     stopping.is_stopped_on_request = true;

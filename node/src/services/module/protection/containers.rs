@@ -120,7 +120,13 @@ pub(in crate::services) async fn before_switchover(
     };
     let needs = async {
         // After a failure, the standby starts what was recorded before.
-        let _ = task::run(member, member.id(), what, ObserveStack(stack.clone())).await;
+        let _ = task::run(
+            member,
+            member.id(),
+            what,
+            ObserveStack::passive(stack.clone()),
+        )
+        .await;
         task::run(member, member.id(), what, FindNeeds(stack.clone())).await
     };
     let needs = tokio::time::timeout(wait, needs).await.map_err(|_| {

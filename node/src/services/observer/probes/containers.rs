@@ -71,7 +71,12 @@ pub(super) async fn keep_observed(mut subject: Subject) {
         ));
         if now != seen || Instant::now() >= due_at {
             let pause = match started_unix_ms {
-                Some(started_unix_ms) => observe(&subject, stack, started_unix_ms, round).await,
+                Some(started_unix_ms) => {
+                    let may_repair = report.may_repair();
+                    let look = ObserveStack { stack, may_repair };
+                    let found = task::run_attached(member.paths.root(), look).await;
+                    publish(&subject, found, started_unix_ms, round)
+                }
                 None if is_primary => STANDBY_INTERVAL,
                 None => stop_strays(&subject, stack).await,
             };
@@ -82,12 +87,6 @@ pub(super) async fn keep_observed(mut subject: Subject) {
             report = next;
         }
     }
-}
-
-/// Returns the pause before the next observation.
-async fn observe(subject: &Subject, stack: Stack, started_unix_ms: u64, round: u64) -> Duration {
-    let found = task::run_attached(subject.member.paths.root(), ObserveStack(stack)).await;
-    publish(subject, found, started_unix_ms, round)
 }
 
 /// Stores an observation for the probes and the agent. Returns the pause before the next one.

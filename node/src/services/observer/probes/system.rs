@@ -44,8 +44,7 @@ pub(super) async fn keep_observed(mut subject: Subject) {
                 .as_ref()
                 .map(|(_, memory)| memory.clone())
                 .unwrap_or_default(),
-            // A slow standby stalls the services, which a restart would not cure.
-            may_repair: !report.in_maintenance && !report.are_checkers_off && !report.is_peer_slow,
+            may_repair: report.may_repair(),
         };
         let found = task::run_attached(member.paths.root(), look).await.map(|observed| {
             if !observed.restarted.is_empty() {

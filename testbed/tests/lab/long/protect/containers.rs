@@ -1,8 +1,10 @@
 //! `skcli protect --compose`, with Docker and Podman.
 
+mod images;
 mod processors;
 mod settings;
 mod sidecars;
+mod stops;
 
 use testbed::guest::{Fault, Image};
 
@@ -235,20 +237,6 @@ docker network create front; {UP}; compose exec -T worker sh -c 'echo task >/que
         "skcli module backup shop --dry-run -- /usr/local/bin/missing",
     );
     assert!(plan.contains("s1 does not have the program"), "{plan}");
-
-    // The standby misses an update.
-    pair.run("s1", "systemctl stop docker.socket docker");
-    pair.run(
-        "s2",
-        &format!("cd /srv/shop; echo 2 >web/version; sed -i '1a\\  added: {{build: web, init: true}}' *.override.yml; {UP} --build"),
-    );
-    pair.wait_reported("s2", "on s1: Docker is not running");
-    pair.fails("s2", "skcli module swap shop", "Docker is not running");
-    pair.cut("s2");
-    pair.until("s1", "curl -fsm 5 10.77.1.100:8080/version | grep -x 1");
-    pair.wait_reported("s1", "shop-added-1 could not be created");
-    pair.run("s1", &format!("{UP} --force-recreate worker"));
-    pair.wait_reported("s1", "the one before runs in shop-web-1");
 }
 
 fn containers_are_supervised(engine: Engine) {

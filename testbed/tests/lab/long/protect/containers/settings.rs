@@ -15,6 +15,10 @@ fn settings_follow(engine: Engine) {
     }
     pair.run(
         "s1",
+        r#"tar -cC /tmp/image . | engine import --change 'ENTRYPOINT ["/bin/env", "WRAPPED=1"]' - localhost/wrapped"#,
+    );
+    pair.run(
+        "s1",
         &format!("cat >/srv/shop/docker-compose.override.yml <<'END'\n{settings}END\n{UP}"),
     );
     pair.run("s2", "engine network create --subnet 172.29.5.0/24 other");

@@ -2,7 +2,7 @@
 # Prints the effects of settings.yml, without what an engine assigns at a start.
 set -euo pipefail
 
-for service in hardened tuned router device named fixed licensed host isolated; do
+for service in hardened tuned router device named fixed licensed bare host isolated; do
     id=$(id-of $service)
     {
         engine inspect -f '{{json .Config.StopSignal}} {{json .Config.StopTimeout}} {{json .Config.Healthcheck}} {{.Config.Tty}} {{.Config.OpenStdin}}

@@ -56,6 +56,10 @@ services:
   licensed:
     <<: *idle
     mac_address: "02:42:ac:11:65:43"
+  bare:
+    <<: *idle
+    image: localhost/wrapped
+    entrypoint: [""]
   host:
     <<: *idle
     network_mode: host
