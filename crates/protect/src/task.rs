@@ -44,7 +44,7 @@ use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
 use crate::system::conversion::{AdoptSystem, ProveSystem, ReleaseSystem};
 use crate::system::observation::{ObserveSystem, Observed};
 use crate::system::plan::{self, PlanSystem};
-use crate::system::runtime::{AwaitBoot, CheckSystemHost, InstallSystem};
+use crate::system::runtime::{AwaitBoot, CheckAddedDirectories, CheckSystemHost, InstallSystem};
 use crate::{Error, Result};
 
 /// The largest request or response.
@@ -160,6 +160,7 @@ tasks! {
     ReleaseStack -> Option<String>,
     PlanSystem -> plan::Layout,
     CheckSystemHost -> (),
+    CheckAddedDirectories -> (),
     AdoptSystem -> (),
     ProveSystem -> (),
     ReleaseSystem -> Option<String>,

@@ -33,7 +33,9 @@ const JOIN_GROUP: &str =
 const EXIT_CODES_OF_STOP: [i64; 3] = [0, 137, 143];
 /// Docker has found the container dead at its own start, as after a power cut.
 const EXIT_CODE_OF_LOSS: i64 = 255;
-const QUERY_DEADLINE: Duration = Duration::from_secs(20);
+/// A container that starts within this time after a unit, or after the boot, may be one that it has started.
+const LAUNCH_MAX_S: i64 = 5;
+const BOOT_MAX_S: i64 = 60;
 /// A container that runs for this long after a signal was not asked to stop.
 const STOP_MAX_S: i64 = 60;
 
@@ -47,6 +49,8 @@ struct Past {
     signalled_unix_s: Option<i64>,
     /// Its last known exits were successful. Docker keeps only a few events.
     is_cyclic: bool,
+    /// The time of an exit, and whether the events show a request for it.
+    logged_stop: Option<(i64, bool)>,
 }
 
 impl Memory {
@@ -70,6 +74,25 @@ impl Memory {
         }
     }
 
+    /// Decides by `is_logged` whether the exit of `container` was requested, and remembers that.
+    fn reveal_stop(
+        &mut self,
+        container: &mut Container,
+        is_logged: impl Fn() -> Option<bool>,
+        now_unix_s: i64,
+    ) {
+        let (past, finished) = (
+            self.0.entry(container.id().to_owned()).or_default(),
+            container.finished_unix_s(),
+        );
+        let known = past.logged_stop.filter(|(time, _)| *time == finished);
+        if let Some(is_stop) = known.map(|(_, is_stop)| is_stop).or_else(is_logged) {
+            container.is_stopped_on_request = is_stop;
+            // The event follows the exit.
+            past.logged_stop = (now_unix_s > finished + 1).then_some((finished, is_stop));
+        }
+    }
+
     /// Whether the engine's request to stop is certain to be one.
     fn is_stopped(&self, container: &Container) -> bool {
         let is_prompt = |since: i64| container.finished_unix_s() - since < STOP_MAX_S;
@@ -83,7 +106,11 @@ impl Memory {
 
 /// What is known about each engine since the module was started.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Engines(BTreeMap<String, Memory>);
+pub(super) struct Engines {
+    memories: BTreeMap<String, Memory>,
+    /// At the last look, the ports of the detached containers that a stop removes, each with the start of its container.
+    removable: Vec<(u16, i64)>,
+}
 
 impl Engines {
     /// The containers of the engines that have some among `processes` or in `record`, by their names there. While an engine cannot tell,
@@ -95,6 +122,7 @@ impl Engines {
         record: &Record,
         booted_unix_s: i64,
     ) -> (BTreeMap<String, Seen>, Result<()>) {
+        self.removable.clear();
         let monitors = processes.iter().filter(|process| process.name == "conmon");
         let owners = monitors.flat_map(|process| process.ids(&["Uid:"]));
         let owners = Vec::from_iter(owners.map(|id| id.to_string()));
@@ -129,8 +157,8 @@ impl Engines {
                         unit.number("ActiveEnterTimestampMonotonic"),
                     ))
                 });
-                let memory = self.0.entry(manager.key("")).or_default();
-                match observe(inside, manager, ready_unix_s, memory) {
+                let memory = self.memories.entry(manager.key("")).or_default();
+                match observe(inside, manager, ready_unix_s, memory, &mut self.removable) {
                     Ok(found) => {
                         seen.extend(found);
                         continue;
@@ -142,22 +170,39 @@ impl Engines {
         }
         (seen, outcome)
     }
+
+    /// The ports of the containers that a failover would remove, and that neither the boot nor a unit has started.
+    pub(super) fn stray_ports(&self, services: &Services, booted_unix_s: i64) -> Vec<u16> {
+        let starts = services.units.values().map(|unit| {
+            let time = |name| unix_s_of(Duration::from_micros(unit.number(name)));
+            time("InactiveExitTimestampMonotonic") - 1
+                ..=time("ActiveEnterTimestampMonotonic") + LAUNCH_MAX_S
+        });
+        let starts = Vec::from_iter(starts.chain(std::iter::once(0..=booted_unix_s + BOOT_MAX_S)));
+        let strays = self
+            .removable
+            .iter()
+            .filter(|(_, time)| !starts.iter().any(|start| start.contains(time)));
+        strays.map(|(port, _)| *port).collect()
+    }
 }
 
 /// The containers of one engine, by their names in the record. It has been able to run them since `ready_unix_s`.
+/// Adds its part of [`Engines::removable`].
 fn observe(
     inside: &Inside,
     manager: Manager<'_>,
     ready_unix_s: i64,
     memory: &mut Memory,
+    removable: &mut Vec<(u16, i64)>,
 ) -> Result<BTreeMap<String, Seen>> {
     let engine = manager.engine.unwrap_or(Engine::Docker);
     let slice = manager.user.map_or(String::new(), |user| {
         format!("user.slice/user-{user}.slice/user@{user}.service")
     });
     let query = |words: Vec<String>| {
-        let within_group = inside.enter().args(["sh", "-c", JOIN_GROUP, &slice]);
-        within_group.args(words).within(QUERY_DEADLINE).run()
+        let within_group = inside.query().args(["sh", "-c", JOIN_GROUP, &slice]);
+        within_group.args(words).run()
     };
     let inspection = query(manager.as_user(&["sh", "-ec", INSPECT_ALL, engine.name()]))?;
     let mut list = Client(engine).parse(&inspection)?;
@@ -168,22 +213,44 @@ fn observe(
         json["HostnamePath"] = Value::from(path.to_string_lossy());
         Container::new(json.take())
     });
-    let tracked = Vec::from_iter(containers.filter(is_tracked));
-    let [end, format] = match engine {
-        Engine::Docker => [
-            "--until=0s",
-            "--format={{.Actor.ID}}={{.Actor.Attributes.exitCode}}",
-        ],
-        Engine::Podman => ["--stream=false", "--format={{.ID}}={{.ContainerExitCode}}"],
+    let (mut tracked, others): (Vec<_>, Vec<_>) = containers.partition(is_tracked);
+    let ports = others
+        .iter()
+        .filter(|container| {
+            container.is_one_off() && container.is_active() && !container.is_attached()
+        })
+        .flat_map(|container| {
+            let ports = container.ports().into_iter();
+            ports.map(|(bound, _)| (bound.port(), container.started_unix_s()))
+        });
+    removable.extend(ports);
+    let format = match engine {
+        Engine::Docker => "--format={{.Actor.ID}}={{.Actor.Attributes.exitCode}}",
+        Engine::Podman => "--format={{.ID}}={{.ContainerExitCode}}",
     };
+    let end = Client(engine).until_now();
     let exits = manager.command(&["events", "--since=3m", "--filter=event=die", end, format]);
     let has_restarts = tracked.iter().any(|container| container.restarts() > 0);
-    let exits = has_restarts.then(|| query(exits)).transpose()?;
-    memory.update(
-        &tracked,
-        &exits.unwrap_or_default(),
-        chrono::Utc::now().timestamp(),
-    );
+    // Podman can be set to log no events.
+    let exits = has_restarts.then(|| query(exits).ok()).flatten();
+    let now_unix_s = chrono::Utc::now().timestamp();
+    memory.update(&tracked, &exits.unwrap_or_default(), now_unix_s);
+    for container in &mut tracked {
+        let list = Client(engine).stop_events(container);
+        let is_logged = || {
+            Some(
+                !query(manager.command(&list.each_ref().map(String::as_str)))
+                    .ok()?
+                    .is_empty(),
+            )
+        };
+        if container.hides_stops()
+            && container.has_exited()
+            && container.finished_unix_s() > ready_unix_s
+        {
+            memory.reveal_stop(container, is_logged, now_unix_s);
+        }
+    }
     let described = tracked.iter().map(|container| {
         (
             manager.key(container.name()),
@@ -197,9 +264,10 @@ fn is_service(container: &Container) -> bool {
     !container.ports().is_empty() || container.is_always_restarted()
 }
 
-/// A job that a command waits for is the concern of that command.
+/// A job that a command waits for is the concern of that command. The infrastructure of a pod starts with its containers.
 fn is_tracked(container: &Container) -> bool {
     !container.is_one_off()
+        && !container.is_pod_infrastructure()
         && (container.is_always_restarted()
             || container.is_of_compose()
             || !container.is_attached())
@@ -233,6 +301,7 @@ fn describe(container: &Container, ready_unix_s: i64, memory: &Memory) -> Seen {
         is_unhealthy: container.status() == "running" && container.health() == "unhealthy",
         invocation: format!("{} {}", container.id(), container.started_unix_s()),
         restarts: container.restarts(),
+        monitor: container.monitor(),
         is_cyclic: memory
             .0
             .get(container.id())
@@ -277,6 +346,37 @@ mod tests {
                 is_cyclic,
                 "{exits}"
             );
+        }
+    }
+
+    #[test]
+    fn regression_a_job_of_podman_and_the_infrastructure_of_a_pod_are_not_tracked() {
+        for (command, is_infra, expected) in [
+            ("podman run -d web serve -d", false, true),
+            ("podman run -itd web serve -d", false, true),
+            ("podman container run --detach web", false, true),
+            ("podman create web serve -d", false, true),
+            ("podman run -it web serve -d", false, false),
+            ("podman pod create", true, false),
+        ] {
+            let words = Vec::from_iter(command.split(' '));
+            let json = json!({"IsInfra": is_infra, "Config": {"CreateCommand": words, "Cmd": ["serve", "-d"]}});
+            assert_eq!(is_tracked(&Container::new(json)), expected, "{command}");
+        }
+    }
+
+    #[test]
+    fn regression_the_events_tell_a_stop_from_a_crash_if_podman_does_not() {
+        for (exit_code, is_logged, expected) in
+            [(137, false, State::Failed), (2, true, State::Gone)]
+        {
+            let mut memory = Memory::default();
+            for answer in [Some(is_logged), None] {
+                let mut container = container("exited", exit_code, 110, "always");
+                container.is_stopped_on_request = !is_logged;
+                memory.reveal_stop(&mut container, || answer, 120);
+                assert_eq!(describe(&container, READY, &memory).state, expected);
+            }
         }
     }
 

@@ -26,7 +26,7 @@ use super::health::Record;
 use super::network::Lan;
 use super::plan::{Exceptions, Server, is_moving};
 use super::runtime::{self, BOOT_SCRIPT};
-use super::units::{Census, Place};
+use super::units::{self, Census, Place};
 use super::{System, below, dependents, observation};
 use crate::error::{Context as _, Error, Result};
 use crate::guard::Guard;
@@ -202,8 +202,7 @@ impl AdoptSystem {
         Guard::new(root, &system.module)
             .former()
             .write_drop_ins(&blocked)?;
-        dependents::stop_here(&conversion.dependents);
-        stop(&census)?;
+        stop(&census, &conversion.dependents)?;
         // SSH still runs, and what it received at that address after the copy would be missing in the system.
         if conversion.lan.is_configured {
             conversion.lan.remove(address)?;
@@ -242,8 +241,9 @@ fn profile(census: &Census) -> Profile {
     Profile::of_ports(&own, None, PORTS_MAX)
 }
 
-/// Databases come last, because their clients may wait for them, whatever order the units declare.
-fn stop(census: &Census) -> Result<()> {
+/// Databases come last, because their clients may wait for them, whatever order the units declare. The containers among `dependents`
+/// may be databases too, and so may the services of users.
+fn stop(census: &Census, dependents: &[String]) -> Result<()> {
     let moving = || {
         Vec::from_iter(
             processes::all()
@@ -264,13 +264,19 @@ fn stop(census: &Census) -> Result<()> {
             .chain([unit.id()])
             .any(|name| databases.iter().any(|known| known == name))
     };
-    let (late, early): (Vec<_>, Vec<_>) = census.at(Place::System).partition(is_late);
-    for units in [early, late].iter().filter(|units| !units.is_empty()) {
-        Program::new("systemctl", &["stop", "--"])
-            .args(units.iter().map(|unit| unit.id()))
-            .within(Duration::MAX)
-            .run()?;
-    }
+    let (late, early): (Vec<_>, Vec<_>) = census
+        .at(Place::System)
+        .partition(|unit| is_late(unit) || units::user_of(unit.id()).is_some());
+    let stop_units = |units: Vec<&Unit>| {
+        let stop =
+            Program::new("systemctl", &["stop", "--"]).args(units.iter().map(|unit| unit.id()));
+        (!units.is_empty())
+            .then(|| stop.within(Duration::MAX).run())
+            .transpose()
+    };
+    stop_units(early)?;
+    dependents::stop_here(dependents);
+    stop_units(late)?;
     let began = Instant::now();
     for signal in std::iter::once(Signal::TERM).chain(std::iter::repeat(Signal::KILL)) {
         let survivors = moving();

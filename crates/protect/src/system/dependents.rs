@@ -7,7 +7,7 @@ use super::runtime::Inside;
 use super::services::Services;
 use super::subject::{Manager, Subject};
 use super::units::{Census, Place};
-use crate::{Result, processes};
+use crate::{Error, Result, processes};
 
 /// Those that run on this server and move into its system, by their names in the record.
 pub(super) fn moving(census: &Census) -> Result<Vec<String>> {
@@ -16,9 +16,21 @@ pub(super) fn moving(census: &Census) -> Result<Vec<String>> {
     if !matches!(census.find(containers::DOCKER), Some((_, Place::System))) {
         services.units.remove(containers::DOCKER);
     }
-    let (found, outcome) =
-        Engines::default().observe(&host, (&services, &processes::all()), &record, 0);
+    let all = processes::all();
+    let (found, outcome) = Engines::default().observe(&host, (&services, &all), &record, 0);
     outcome?;
+    for (name, seen) in &found {
+        let monitor = all.iter().find(|process| Some(process.id) == seen.monitor);
+        if let Some((unit, Place::Host)) = monitor.and_then(|process| census.find(&process.unit)) {
+            return Err(Error::new(
+                format!(
+                    "{} stays with the host, but its {name} would move with the storage of Podman",
+                    unit.id()
+                ),
+                "let that unit create its own container, as a Quadlet does, or repeat the command without leaving it out",
+            ));
+        }
+    }
     let running = found
         .into_iter()
         .filter(|(_, seen)| seen.state == State::Active);

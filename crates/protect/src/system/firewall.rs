@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::{Error, Result};
 
 /// A rule or table with one of these words belongs to a service, which may stay with the host or add it later.
-const OF_SERVICES: [&str; 6] = ["br-", "docker", "f2b", "libvirt", "sidekick", "virbr"];
+const OF_SERVICES: [&str; 8] = [
+    "br-", "cni-", "docker", "f2b", "libvirt", "netavark", "sidekick", "virbr",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

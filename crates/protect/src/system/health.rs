@@ -60,6 +60,8 @@ pub(super) struct Seen {
     /// Different after each reload.
     pub(super) reload: u64,
     pub(super) processes: BTreeSet<u32>,
+    /// The process of Podman that watches a container.
+    pub(super) monitor: Option<u32>,
     pub(super) ports: Holders,
     /// The ports at which a client has waited for [`GRACE`] to be accepted.
     pub(super) stalled: BTreeSet<u16>,
@@ -97,6 +99,8 @@ pub(super) enum Problem {
     /// It may still come up by itself.
     Starting,
     Down,
+    /// It has exited successfully, which an administrator may have caused.
+    Ended,
     Looping,
     Unhealthy,
     Closed(Vec<u16>),
@@ -189,7 +193,7 @@ impl History {
             State::Changing if is_late => return (Some(Problem::Down), false),
             State::Changing => return (Some(Problem::Starting), false),
             // An administrator may have used a command of the application.
-            State::Ended => return (Some(Problem::Down), false),
+            State::Ended => return (Some(Problem::Ended), false),
             State::Stopped | State::Interrupted | State::Failed | State::Gone => {
                 self.may_be_stopped = false;
                 self.invocation.clear();

@@ -39,7 +39,7 @@ fn last_messages(inside: &Inside, unit: Subject<'_>, count: u32, kinds: &[&str])
         None => [format!("UNIT={}", unit.name), "_PID=1".to_owned()],
     };
     let query = inside
-        .enter()
+        .query()
         .args("journalctl --quiet --boot --output=cat --output-fields=MESSAGE_ID".split(' '))
         .arg(format!("--lines={count}"))
         .args(origin)

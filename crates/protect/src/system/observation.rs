@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use store::StateFile;
@@ -62,7 +62,7 @@ fn record_path(system: &System) -> PathBuf {
     system.settings.directory.join(RECORD)
 }
 
-pub(super) fn read(system: &System) -> Result<Record> {
+fn read(system: &System) -> Result<Record> {
     let path = record_path(system);
     let stored = StateFile::new(&path).read_json().at("read", &path)?;
     Ok(stored.unwrap_or_default())
@@ -191,10 +191,13 @@ impl ObserveSystem {
         let strays = held.iter().filter(|(process, bound, _)| {
             !is_expected(bound.port()) && services.is_stray(&inside.root(), process)
         });
-        let stray = self
-            .memory
-            .ports
-            .lasting_stray(strays.map(|(_, bound, _)| bound.port()), now);
+        let of_containers = self.memory.engines.stray_ports(&services, booted_unix_s);
+        let stray = self.memory.ports.lasting_stray(
+            strays
+                .map(|(_, bound, _)| bound.port())
+                .chain(of_containers),
+            now,
+        );
         Ok(self.verdict(&judgement.problems, stray, record.len()))
     }
 
@@ -239,6 +242,16 @@ impl ObserveSystem {
             let (text, words): (_, &[&str]) = match problem {
                 Problem::Starting => return None,
                 Problem::Down => ("does not run".to_owned(), show),
+                Problem::Ended => (
+                    format!(
+                        "does not run (if that is intended, start and stop it with {})",
+                        subject
+                            .manager
+                            .engine
+                            .map_or("systemctl", |engine| engine.name())
+                    ),
+                    show,
+                ),
                 Problem::Looping => ("keeps restarting".to_owned(), show),
                 Problem::Unhealthy => ("fails its health check".to_owned(), show),
                 Problem::Closed(ports) => (
@@ -273,6 +286,25 @@ impl ObserveSystem {
             (None, None) => Verdict::Running(count),
         }
     }
+}
+
+/// Starts the recorded units and containers that the boot of `system` has not started, as after a failover.
+pub(super) fn start_recorded(root: &Path, system: &System) -> Result<()> {
+    let (began, mut memory) = (Instant::now(), Memory::default());
+    while began.elapsed() < health::GRACE {
+        let look = ObserveSystem {
+            system: system.clone(),
+            memory,
+            may_repair: true,
+        };
+        let observed = look.run(root)?;
+        if !matches!(observed.state.verdict, Verdict::Starting(_)) {
+            break;
+        }
+        memory = observed.memory;
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    Ok(())
 }
 
 /// One that does not start is reported at the next look.

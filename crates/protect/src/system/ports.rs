@@ -54,10 +54,12 @@ impl Ports {
                 seen.silences
                     .insert(*port, now - probe.silent_since.unwrap_or(now));
             }
-            if self
-                .waiting
-                .get(port)
-                .is_some_and(|(_, since)| now - *since >= GRACE)
+            // The monitor of Podman only reserves a port, so it never accepts a client that came before the rules of the firewall.
+            if seen.monitor.is_none()
+                && self
+                    .waiting
+                    .get(port)
+                    .is_some_and(|(_, since)| now - *since >= GRACE)
             {
                 seen.stalled.insert(*port);
             }

@@ -25,6 +25,10 @@ const NAMESPACES: &str = "/run/netns";
 /// A boot that takes longer continues while the module counts as started.
 const BOOT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A query of a systemd that hangs fails by itself after 25 s. This deadline tells that apart from other errors.
+const QUERY_DEADLINE: Duration = Duration::from_secs(20);
+/// The number of this server's own systemd.
+const HOST: &str = "1";
 const SETTINGS_BYTES_MAX: u64 = 64 << 10;
 /// Fails unless the kernel has what `start.sh` uses.
 const FILTER_TRIAL: &str = "ip link add one type veth peer name two; tc qdisc add dev one clsact
@@ -37,6 +41,10 @@ pub struct InstallSystem(pub System);
 /// Waits for a while until the system has booted.
 #[derive(Serialize, Deserialize)]
 pub struct AwaitBoot(pub System);
+
+/// Fails if one of these directories of the host would hide files of the system, once it appears there at the same path.
+#[derive(Serialize, Deserialize)]
+pub struct CheckAddedDirectories(pub System, pub Vec<PathBuf>);
 
 /// Fails unless this server could run a system.
 #[derive(Clone, Serialize, Deserialize)]
@@ -79,6 +87,36 @@ impl AwaitBoot {
                 break;
             }
             std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+}
+
+impl CheckAddedDirectories {
+    pub(crate) fn run(self, _: &Path) -> Result<()> {
+        let CheckAddedDirectories(system, added) = self;
+        let volumes = system.directories.iter().filter_map(|directory| {
+            Some((
+                module::System::mount_point(directory)?,
+                directory.join(FILES),
+            ))
+        });
+        let volumes = BTreeMap::from_iter(volumes);
+        for directory in &added {
+            let path = module::System::mount_point(directory).unwrap_or(directory);
+            let mut around = volumes.iter().rev();
+            let inside =
+                around.find_map(|(point, files)| Some(files.join(path.strip_prefix(point).ok()?)));
+            if inside.is_some_and(|inside| !tree::children(&inside).is_empty()) {
+                let path = path.display().to_string();
+                return Err(Error::new(
+                    format!(
+                        "the system has its own files in {path}, which are replicated already, and which the host's directory would hide"
+                    ),
+                    system.command(&["mv".to_owned(), path.clone(), format!("{path}.former")])
+                        + "    # only to replace them",
+                ));
+            }
         }
         Ok(())
     }
@@ -295,12 +333,20 @@ impl Inside {
 
     /// This server, before it is converted.
     pub(super) fn host() -> Inside {
-        Inside("1".to_owned())
+        Inside(HOST.to_owned())
     }
 
     /// Its root directory, with all its mounts.
     pub(super) fn root(&self) -> PathBuf {
         format!("/proc/{}/root", self.0).into()
+    }
+
+    /// As [`Inside::enter`], for a query. In a system, its deadline reveals a hang; the host is asked only once, and may be slow.
+    pub(super) fn query(&self) -> Program {
+        match self.0 == HOST {
+            true => self.enter(),
+            false => self.enter().within(QUERY_DEADLINE),
+        }
     }
 
     /// A program that runs its further arguments there.
@@ -529,6 +575,28 @@ WantedBy=multi-user.target
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn regression_an_added_directory_hides_no_files() {
+        let disk = tempfile::tempdir().unwrap();
+        let directory = module::System::directory_on(disk.path(), "a");
+        for name in ["reports/2026", "empty"] {
+            fs::create_dir_all(directory.join(FILES).join(name)).unwrap();
+        }
+        let system = System {
+            module: "a".to_owned(),
+            settings: module::System {
+                interface: "eth0".to_owned(),
+                address: Ipv4Addr::new(10, 0, 1, 100),
+                directory: "/sidekick-systems/a".into(),
+            },
+            directories: vec!["/sidekick-systems/a".into(), directory],
+        };
+        for (name, is_accepted) in [("reports", false), ("empty", true), ("new", true)] {
+            let check = CheckAddedDirectories(system.clone(), vec![disk.path().join(name)]);
+            assert_eq!(check.run("/".as_ref()).is_ok(), is_accepted, "{name}");
+        }
+    }
 
     #[test]
     fn a_mount_point_stays_text_in_the_start_script() {

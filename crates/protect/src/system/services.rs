@@ -12,6 +12,17 @@ use super::{journal, sessions, units};
 use crate::processes::Process;
 use crate::systemd::Unit;
 
+/// These stay in a unit that has only started containers. They and their ports belong to the containers, which may stop without it.
+const OF_PODMAN: [&str; 7] = [
+    "aardvark-dns",
+    "catatonit",
+    "conmon",
+    "fuse-overlayfs",
+    "pasta",
+    "rootlessport",
+    "slirp4netns",
+];
+
 /// The units that are active, failed or recorded.
 #[derive(Default)]
 pub(super) struct Services {
@@ -46,7 +57,7 @@ impl Services {
     ) -> Result<(), program::Error> {
         let manager = Manager::systemd(user);
         let show =
-            |arguments: &[&str]| units::show(inside.enter().args(manager.command(&[])), arguments);
+            |arguments: &[&str]| units::show(inside.query().args(manager.command(&[])), arguments);
         let mut found = show(&[
             "--state=active,failed",
             "*.service",
@@ -131,11 +142,17 @@ impl Services {
     ) -> BTreeMap<String, Seen> {
         let mut seen = BTreeMap::new();
         for (name, unit) in &self.units {
+            let is_own = |process: &Process| {
+                let is_helper = OF_PODMAN
+                    .iter()
+                    .any(|start| process.name.starts_with(start));
+                process.unit == *name && !(is_helper && unit.get("SubState") == "exited")
+            };
             let mut ports = Holders::new();
-            for (process, bound, _) in held.iter().filter(|(process, ..)| process.unit == *name) {
+            for (process, bound, _) in held.iter().filter(|(process, ..)| is_own(process)) {
                 ports.entry(bound.port()).or_default().insert(process.id);
             }
-            let own = all.iter().filter(|process| process.unit == *name);
+            let own = all.iter().filter(|process| is_own(process));
             let described = Seen {
                 state: state_of(unit, || {
                     journal::has_started_last(inside, Subject::parse(name))

@@ -3,15 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use program::Program;
 
 use crate::systemd::Unit;
 use crate::{Result, tree};
 
-/// A query of a systemd that hangs fails by itself after 25 s. This deadline tells that apart from other errors.
-const QUERY_DEADLINE: Duration = Duration::from_secs(20);
 const UNIT_FILE_BYTES_MAX: u64 = 64 << 10;
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,Result,Job,Type,Transient,TriggeredBy,ConsistsOf,FragmentPath,SourcePath,\
     UnitFileState,DefaultDependencies,InvocationID,ConditionResult,ConditionTimestampMonotonic,InactiveExitTimestampMonotonic,\
@@ -153,7 +150,7 @@ pub(super) fn show(
     let query = systemctl
         .args(["show", PROPERTIES])
         .args(arguments.iter().map(AsRef::as_ref));
-    let text = query.within(QUERY_DEADLINE).run()?;
+    let text = query.run()?;
     let units = text.split("\n\n").map(Unit::parse);
     Ok(units.filter(|unit| !unit.id().is_empty()).collect())
 }

@@ -67,6 +67,11 @@ impl ProveSystem {
                 sound_at = Instant::now();
             }
             if sound_at.elapsed() > FAILURE_MAX || began.elapsed() > PROOF_DEADLINE {
+                // The undo must not run them again.
+                conversion
+                    .dependents
+                    .retain(|name| !finding.finished.contains(name));
+                conversion.advance(Stage::Committed)?;
                 let journal = conversion.files.inside("/var/log/journal".as_ref());
                 let log = module::shell_words(&[
                     "journalctl",
@@ -93,6 +98,8 @@ struct Finding {
     has_failure: bool,
     /// Each expected unit and container, with a text that is different for each start.
     starts: Vec<(String, String)>,
+    /// The containers that were jobs, and have succeeded.
+    finished: Vec<String>,
 }
 
 impl System {
@@ -129,8 +136,12 @@ impl System {
                         let lack = (!is_back).then(|| format!("is {}", unit.state()));
                         (lack, has_failure, unit.get("InvocationID"))
                     }
-                    // One that has ended has finished its job.
-                    (None, Some(seen)) if seen.state == State::Ended || seen.is_cyclic => continue,
+                    // One that has ended has finished its job. If it was a server, its ports are missing.
+                    (None, Some(seen)) if seen.state == State::Ended || seen.is_cyclic => {
+                        let is_finished = seen.state == State::Ended && seen.is_left_failed;
+                        finding.finished.extend(is_finished.then_some(name));
+                        continue;
+                    }
                     (None, Some(seen)) => {
                         let lack = (seen.state != State::Active).then(|| "does not run".to_owned());
                         (lack, seen.state == State::Failed, seen.invocation.as_str())

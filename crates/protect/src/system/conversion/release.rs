@@ -10,6 +10,7 @@ use super::{Conversion, OWN_FILES, POLL_INTERVAL, STATE, Stage};
 use crate::error::Result;
 use crate::guard::Guard;
 use crate::profile::Profile;
+use crate::system::runtime::AwaitBoot;
 use crate::system::{System, dependents, observation};
 use crate::systemd::Systemd;
 use crate::{processes, tree};
@@ -39,10 +40,13 @@ impl ReleaseSystem {
             conversion.advance(Stage::Proven)?;
             system.install()?;
             system.set_released(true)?;
-            return Ok(Systemd::of(root)
-                .start(&[system.unit()])
-                .err()
-                .map(|error| error.why));
+            if let Err(error) = Systemd::of(root).start(&[system.unit()]) {
+                return Ok(Some(error.why));
+            }
+            let started = AwaitBoot(system.clone())
+                .run(root)
+                .and_then(|()| observation::start_recorded(root, system));
+            return Ok(started.err().map(|error| error.why));
         }
         system.uninstall()?;
         conversion.files.move_out()?;
@@ -50,12 +54,6 @@ impl ReleaseSystem {
             conversion
                 .files
                 .copy_back(conversion.copied_unix_s, &OWN_FILES)?;
-            // The system has forgotten the jobs that it has finished, which must not run again.
-            if let Ok(record) = observation::read(system) {
-                conversion
-                    .dependents
-                    .retain(|name| record.contains_key(name));
-            }
             conversion.advance(Stage::Moving)?;
         }
         if conversion.lan.is_configured {

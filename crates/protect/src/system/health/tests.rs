@@ -284,7 +284,7 @@ fn regression_a_server_that_exits_successfully_is_reported_but_a_job_is_not() {
     let mut watch = Watch::new();
     watch.at(0, [("job", active("a", &[])), ("web", active("b", &[80]))]);
     let ended = [("job", state(State::Ended)), ("web", state(State::Ended))];
-    assert_eq!(watch.at(10, ended), "web Down");
+    assert_eq!(watch.at(10, ended), "web Ended");
     assert_eq!(watch.web(20, state(State::Stopped)), "");
 }
 
@@ -295,8 +295,8 @@ fn a_server_that_has_exited_is_given_up_when_it_is_disabled() {
         ..state(State::Ended)
     };
     let mut watch = Watch::new();
-    assert_eq!(watch.web(0, ended(false)), "web Down");
-    assert_eq!(watch.web(10, ended(true)), "web Down");
+    assert_eq!(watch.web(0, ended(false)), "web Ended");
+    assert_eq!(watch.web(10, ended(true)), "web Ended");
     assert_eq!(watch.web(20, ended(false)), "");
 }
 

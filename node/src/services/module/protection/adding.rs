@@ -27,6 +27,8 @@ use crate::services::rpc::lookup::{newest_mirror, newest_outline, require_member
 use crate::services::rpc::refusal::{Refusal, chain};
 use crate::services::rpc::task;
 use consensus::state::{Outline, ServerId};
+use protect::system::System;
+use protect::system::runtime::CheckAddedDirectories;
 
 pub(super) async fn add(
     daemon: Arc<Daemon>,
@@ -48,6 +50,10 @@ pub(super) async fn add(
         ));
     }
     let servers @ [primary, standby] = primary_and_standby(&state, &record, WHAT)?;
+    if let Some(system) = System::of(module, old.configuration()) {
+        let check = CheckAddedDirectories(system, directories.clone());
+        task::run(&member, primary, WHAT, check).await?;
+    }
     let found = task::run(
         &member,
         primary,

@@ -121,4 +121,13 @@ fn regression_containers_of_podman_need_no_unit() {
     pair.inside("s1", "podman top worker; podman stop worker");
     pair.until("s1", "! grep worker /sidekick-systems/office/units.json");
     pair.wait_healthy();
+
+    // Within a minute, the boot might have started it.
+    pair.until("s1", &format!("[ $({INSIDE} ps -o etimes= 1) -gt 75 ]"));
+    pair.inside("s1", "systemd-run --scope podman run --detach --rm --name trial --stop-signal KILL --publish 8003:80 web httpd -f");
+    pair.wait_reported("s1", "no service starts the program on port 8003");
+    pair.inside("s1", "podman stop trial");
+    pair.wait_healthy();
+    pair.run("s1", "skcli unprotect office --yes");
+    pair.until_client(serves);
 }
