@@ -5,8 +5,13 @@ use super::{DOCKER, Engine, PODMAN, PROTECT, UP, boot};
 fn supervision_continues(engine: Engine) {
     let pair = boot(engine);
     // No restart policy hides the crashes.
-    pair.run("s1", &format!("echo 'services: {{db: {{restart: \"no\", stop_grace_period: 2s}}}}' >/srv/shop/docker-compose.override.yml
-        {UP}; {PROTECT}"));
+    pair.run(
+        "s1",
+        &format!(
+            "echo 'services: {{db: {{restart: \"no\"}}}}' >/srv/shop/docker-compose.override.yml
+        {UP}; {PROTECT}"
+        ),
+    );
     pair.wait_healthy();
     let crash = "kill -KILL $(engine inspect -f '{{.State.Pid}}' $(id-of db))";
     let serves = "curl -fsm 5 10.77.1.100:8080/cgi-bin/order | grep -x '[0-9]\\+'";
@@ -19,7 +24,8 @@ fn supervision_continues(engine: Engine) {
         "s1",
         r#"grep '"is_signalled": *true' /var/lib/sidekick-containers/shop/containers.json"#,
     );
-    pair.until("s1", "[ $(($(date +%s) - $(cat /root/reloaded))) -gt 4 ]");
+    // An exit within the stop timeout of 10 s would count as the result of that signal.
+    pair.until("s1", "[ $(($(date +%s) - $(cat /root/reloaded))) -gt 12 ]");
     pair.run("s1", crash);
     pair.wait_reported("s1", "1 has exited with status 137");
     pair.until("s1", serves);
