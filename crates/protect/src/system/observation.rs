@@ -24,6 +24,9 @@ const RECORD: &str = "units.json";
 /// A boot, a shutdown or an upgrade of systemd explains no response for this long.
 const UNRESPONSIVE_MAX: Duration = Duration::from_secs(180);
 
+/// A systemd that works for this long without responding is in a loop.
+const SLOW_MAX: Duration = Duration::from_secs(3600);
+
 /// One look at a system that this server serves.
 #[derive(Serialize, Deserialize)]
 pub struct ObserveSystem {
@@ -42,9 +45,24 @@ pub struct Memory {
     /// When the first look saw that boot.
     booted_at: Duration,
     unresponsive_since: Option<Duration>,
+    /// The processor time of its systemd when a query last timed out, and since when it has been the same.
+    work: Option<(Option<u64>, Duration)>,
     histories: BTreeMap<String, History>,
     ports: Ports,
     engines: containers::Engines,
+}
+
+impl Memory {
+    /// Whether a systemd that has not responded in time is hung. One that gets any work done is merely slow, as on an overloaded host,
+    /// where a restart would interrupt that load and cure nothing.
+    fn is_hung(&mut self, work: Option<u64>, now: Duration) -> bool {
+        self.work.take_if(|(before, _)| *before != work);
+        let (_, since) = *self.work.get_or_insert((work, now));
+        now - since >= UNRESPONSIVE_MAX
+            || self
+                .unresponsive_since
+                .is_some_and(|first| now - first >= SLOW_MAX)
+    }
 }
 
 /// The result of [`ObserveSystem`].
@@ -95,6 +113,7 @@ impl ObserveSystem {
             }
         };
         let state = StackState {
+            redis_remedy: None,
             verdict,
             ports,
             parts: runtime::kernel_modules(&self.system.root()),
@@ -120,10 +139,13 @@ impl ObserveSystem {
         };
         let services = match Services::list(&inside, &stored) {
             Ok(services) => services,
-            Err(error) => {
-                let is_hung = matches!(error, program::Error::TimedOut(..));
-                return Ok(self.judge_silence(error.to_string(), is_hung, now));
+            Err(program::Error::TimedOut(..)) => {
+                let work = runtime::work_of_systemd(&self.system.module);
+                let is_hung = self.memory.is_hung(work, now);
+                let why = "its systemd responds too slowly; the host may be overloaded";
+                return Ok(self.judge_silence(why.to_owned(), is_hung, now));
             }
+            Err(error) => return Ok(self.judge_silence(error.to_string(), false, now)),
         };
         runtime::join_network(&self.system.module)?;
         if !network::is_connected(self.system.settings.address)? {
@@ -317,6 +339,21 @@ fn restart(inside: &Inside, name: &str, seen: &Seen) {
     for words in Subject::parse(name).launch(verb) {
         let _ = inside.enter().args(words).run();
     }
+}
+
+#[test]
+fn regression_a_slow_systemd_is_not_hung() {
+    let first_hang = |work: fn(u64) -> u64| {
+        let mut memory = Memory {
+            unresponsive_since: Some(Duration::ZERO),
+            ..Memory::default()
+        };
+        let mut seconds = (0..).step_by(30);
+        seconds.find(|second| memory.is_hung(Some(work(*second)), Duration::from_secs(*second)))
+    };
+    assert_eq!(first_hang(|second| second / 120), Some(3600));
+    assert_eq!(first_hang(|_| 7), Some(180));
+    assert_eq!(first_hang(|second| second.min(600)), Some(780));
 }
 
 #[test]

@@ -315,12 +315,22 @@ pub fn join_network(module: &str) -> Result<()> {
 /// A running system, by the number that its systemd has on this host.
 pub(super) struct Inside(String);
 
+/// A file of the control group in which the systemd of `module` runs. Empty if it does not.
+fn of_systemd(module: &str, file: &str) -> String {
+    let group = Path::new("/sys/fs/cgroup/system.slice").join(unit_of(module));
+    fs::read_to_string(group.join("payload/init.scope").join(file)).unwrap_or_default()
+}
+
+/// The processor time that the systemd of `module` has used, in microseconds.
+pub(super) fn work_of_systemd(module: &str) -> Option<u64> {
+    let figures = of_systemd(module, "cpu.stat");
+    let mut lines = figures.lines();
+    lines.find_map(|line| line.strip_prefix("usage_usec ")?.parse().ok())
+}
+
 impl Inside {
     pub(super) fn of(module: &str) -> Result<Inside> {
-        let group = Path::new("/sys/fs/cgroup/system.slice")
-            .join(unit_of(module))
-            .join("payload/init.scope/cgroup.procs");
-        let processes = fs::read_to_string(group).unwrap_or_default();
+        let processes = of_systemd(module, "cgroup.procs");
         // A child of systemd is there too until it has entered its unit. It has the same namespaces.
         let first = processes.lines().next().map(|id| Inside(id.to_owned()));
         first.ok_or_else(|| {
