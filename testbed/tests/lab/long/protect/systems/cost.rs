@@ -14,6 +14,10 @@ const SETUP: &str = "runuser -u postgres -- pgbench -qi -s 50";
 const MAIL: &str = "mkdir /srv/mail; cd /srv/mail; head -c 100000000 /dev/zero | split -a 6 -b 1000; head -c 3G /dev/zero >attachments";
 /// Does now what PostgreSQL and journald would write in the first minutes after a start.
 const SETTLE: &str = "runuser -u postgres -- sh -ec 'vacuumdb --quiet --all --analyze; psql -qc checkpoint'; journalctl --sync; sync -f /";
+/// Lists the files that PostgreSQL has written within a round of autovacuum, which visits each database once a minute. Its next two rounds
+/// analyze the catalogs and rewrite their caches, at 200 KB for each database.
+const STILL_WRITTEN: &str = "find /var/lib/postgresql /sidekick-systems/*/files/var/lib/postgresql -type f -newermt '70 seconds ago' 2>/dev/null; true";
+const SETTLE_MAX: Duration = Duration::from_secs(480);
 const IDLE_MINUTES: usize = 3;
 const BENCH: &str = "runuser -u postgres -- pgbench -n -c 8 -T 10 | awk '/^tps/ { print $3 }'";
 const RECEIVED: &str =
@@ -51,6 +55,13 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
         || [&whole, &service].map(|pair| number(pair.run("s2", RECEIVED)) / f64::from(1 << 20));
     whole.inside("s1", SETTLE);
     service.run("s1", SETTLE);
+    let is_idle = || {
+        let written = String::from_iter(
+            [&whole, &service].map(|pair| pair.attempt("s1", STILL_WRITTEN).unwrap()),
+        );
+        written.trim().is_empty().then_some(()).ok_or(written)
+    };
+    testbed::wait::until("idle databases", SETTLE_MAX, is_idle).unwrap();
     let minute = |_| {
         let before = received();
         std::thread::sleep(Duration::from_secs(60));
