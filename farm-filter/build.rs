@@ -9,16 +9,22 @@ fn main() -> ExitCode {
     let out = std::env::var("OUT_DIR").expect("cargo sets OUT_DIR");
     // Debian keeps `asm/types.h` in a folder that clang does not search for this target.
     let headers = format!("/usr/include/{}-linux-gnu", std::env::consts::ARCH);
-    let compiled = Command::new(&clang)
-        .args(["-target", "bpfel", "-mcpu=v2", "-O2", "-g", "-Wall"])
-        .args(["-fno-strict-aliasing", "-fdebug-compilation-dir=."])
-        .args(["-idirafter", &headers, "-c", "bpf/filter.c", "-o"])
-        .arg(format!("{out}/filter.o"))
-        .status();
-    match compiled {
-        Ok(status) if status.success() => return ExitCode::SUCCESS,
-        Ok(status) => eprintln!("{clang} did not compile the farm filter: {status}"),
-        Err(error) => eprintln!("cannot run {clang}: {error}"),
+    let compile = |name: &str| {
+        let compiled = Command::new(&clang)
+            .args(["-target", "bpfel", "-mcpu=v2", "-O2", "-g", "-Wall"])
+            .args(["-fno-strict-aliasing", "-fdebug-compilation-dir=."])
+            .args(["-idirafter", &headers, "-c", &format!("bpf/{name}.c"), "-o"])
+            .arg(format!("{out}/{name}.o"))
+            .status();
+        match compiled {
+            Ok(status) if status.success() => return true,
+            Ok(status) => eprintln!("{clang} did not compile bpf/{name}.c: {status}"),
+            Err(error) => eprintln!("cannot run {clang}: {error}"),
+        }
+        false
+    };
+    if compile("filter") && compile("replies") {
+        return ExitCode::SUCCESS;
     }
     eprintln!("the farm filter needs clang and the headers of libbpf: run `make setup`");
     ExitCode::FAILURE

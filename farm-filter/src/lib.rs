@@ -6,6 +6,8 @@
 //! The deciding program is a tc filter below `clsact`, because that outlives a killed daemon without a pinned link, and because
 //! several farms can share an interface. On a network card an XDP program in front of it drops the packets of other servers
 //! earlier. Nothing depends on that one.
+//!
+//! [`ReplySource`] serves the addresses of mirrors too. It is here because this crate builds all programs for the kernel.
 
 #[cfg(target_endian = "big")]
 compile_error!("the kernel programs read addresses as little-endian words");
@@ -19,6 +21,7 @@ mod hook;
 mod host;
 mod kernel;
 mod lan;
+mod replies;
 mod rules;
 mod settings;
 mod table;
@@ -34,6 +37,7 @@ pub use hook::{Hook, HookChoice, WhyTc};
 pub use host::flows::Flows;
 pub use host_net::Mac;
 pub use lan::SelfTest;
+pub use replies::ReplySource;
 pub use rules::{Place, Protocol, Rule, Rules, Spread};
 pub use settings::{Delivery, Settings};
 pub use table::{GroupTable, Table};

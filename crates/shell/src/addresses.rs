@@ -20,6 +20,7 @@ mod keeper;
 mod lan;
 mod neighbours;
 mod probe;
+mod replies;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ pub use interfaces::{Interface, common_interface, find_interface, on_link};
 pub use keeper::{AddressKeeper, RENEW_EVERY};
 pub use neighbours::pin_neighbours;
 pub use probe::{PROBE_WAIT, ask_for_announcement, probe, probe_for_strangers};
+pub use replies::UdpReplies;
 
 /// An address to be held, and its interface.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -438,7 +438,7 @@ fn is_gone(error: &io::Error) -> bool {
 }
 
 /// Remembered, because the table of mounts grows with each module, and each probe would read it.
-fn mounted_hierarchy() -> Result<&'static Path, CgroupError> {
+pub(crate) fn mounted_hierarchy() -> Result<&'static Path, CgroupError> {
     static FOUND: std::sync::OnceLock<PathBuf> = std::sync::OnceLock::new();
     if let Some(found) = FOUND.get() {
         return Ok(found);

@@ -19,8 +19,8 @@ use tracing::{info, warn};
 use super::lan::{Lan, LanMessage};
 use super::routes::RouteKeeper;
 use super::{
-    AddressError, AddressKeeper, Interface, RENEW_EVERY, VipOptions, VirtualAddress, connections,
-    find_interface,
+    AddressError, AddressKeeper, Interface, RENEW_EVERY, UdpReplies, VipOptions, VirtualAddress,
+    connections, find_interface,
 };
 use node_core::vip::conflict::{Inquiry, Reaction};
 use node_core::vip::lifetime::Renewal;
@@ -67,6 +67,8 @@ struct AddressHolding {
     state: Mutex<InquiryState>,
     settled: watch::Sender<bool>,
     wakeup: Arc<Wakeup>,
+    /// Here, so that the thread waits for the kernel to unload it, and not the agent.
+    _replies: UdpReplies,
 }
 
 #[derive(Default)]
@@ -104,6 +106,7 @@ impl AddressHolder {
     ) -> Result<AddressHolder, AddressError> {
         let (settled, is_settled) = watch::channel(false);
         let shared = Arc::new(AddressHolding {
+            _replies: UdpReplies::of(wanted.ip),
             wanted,
             may_renew: Arc::new(may_renew),
             started_at: Instant::now(),

@@ -19,8 +19,8 @@ use parking_lot::{Mutex, RecursiveRwLock};
 use crate::core::farm::table::{rules_of, table_of};
 use crate::member::Member;
 use crate::shell::addresses::{
-    AddressError, Interface, PROBE_WAIT, VirtualAddress, common_interface, probe_for_strangers,
-    reset_connections,
+    AddressError, Interface, PROBE_WAIT, UdpReplies, VirtualAddress, common_interface,
+    probe_for_strangers, reset_connections,
 };
 
 /// How long the other servers may take to answer a self-test.
@@ -42,6 +42,7 @@ pub(super) struct Attached {
     /// `None` once it is detached.
     filter: RecursiveRwLock<Option<Filter>>,
     known: Mutex<Findings>,
+    _replies: Vec<UdpReplies>,
 }
 
 /// The place of a farm on the LAN.
@@ -105,6 +106,7 @@ impl Attached {
         let now = Instant::now();
         Ok(Attached {
             mac: filter.mac(),
+            _replies: Vec::from_iter(configuration.addresses().into_iter().map(UdpReplies::of)),
             lan,
             delivery,
             layout: farm.layout,
