@@ -421,6 +421,7 @@ export interface MaintenanceView {
 export interface MatchOptions {
   files?: Array<string>;
   from?: string;
+  host_settings?: boolean;
 }
 
 export interface MemberChange {
@@ -612,9 +613,12 @@ export type PartKind = string;
 
 export interface PathOptions {
   directories?: Array<string>;
+  expect?: string;
   files?: Array<string>;
   local?: Array<string>;
   logins?: boolean;
+  test?: string;
+  units?: Array<string>;
 }
 
 export interface Plan {
@@ -651,6 +655,7 @@ export interface ProtectOptions {
   address?: string;
   compose?: Array<string>;
   directories?: Array<string>;
+  expect?: string;
   farm?: boolean;
   files?: Array<string>;
   host_name?: boolean | null;
@@ -662,6 +667,7 @@ export interface ProtectOptions {
   replace_standby?: boolean;
   servers?: Array<string>;
   standby?: string;
+  test?: string;
   units?: Array<string>;
   vm?: string;
   whole_server?: boolean;

@@ -54,7 +54,7 @@ pub(crate) enum ModuleVerb {
     RestoreFiles(super::protect::RestoreFiles),
     /// List what a mirror protects, and the files of its primary that a failover would lose
     Coverage(Named),
-    /// Add directories, configuration files or logins to a mirror. Shows the plan and asks
+    /// Add units, directories, configuration files, logins or a test to a module. Shows the plan and asks
     Add(super::protect::Add),
     /// Run a command on this server with the host name that the application sees; exits with its code
     Exec(super::protect::Exec),

@@ -59,6 +59,12 @@ pub(crate) struct Protect {
     /// Leave this timer or socket out, or leave this unit of a whole server with the host; may be repeated
     #[arg(long, value_name = "UNIT")]
     pub(crate) without: Vec<String>,
+    /// A URL or a command that succeeds only while the application works, for the status and the drill
+    #[arg(long, value_name = "URL|COMMAND", conflicts_with_all = ["vm", "farm", "whole_server"])]
+    pub(crate) test: Option<String>,
+    /// Text that the response or the output of the test must contain
+    #[arg(long, value_name = "TEXT", requires = "test")]
+    pub(crate) expect: Option<String>,
     /// The application keeps no data: replicate nothing
     #[arg(long, conflicts_with = "dir")]
     pub(crate) no_data: bool,
@@ -99,6 +105,9 @@ pub(crate) struct Match {
     /// Copy only this file or directory, in order to decide a conflict; may be repeated
     #[arg(long, value_name = "PATH", requires = "from")]
     pub(crate) file: Vec<String>,
+    /// Copy the kernel settings, time zone, locale and SSH host keys that the application depends on, instead of its files
+    #[arg(long, conflicts_with = "file")]
+    pub(crate) host_settings: bool,
     #[command(flatten)]
     pub(crate) sure: Sure,
 }
@@ -133,6 +142,9 @@ pub(crate) struct RestoreFiles {
 pub(crate) struct Add {
     #[command(flatten)]
     pub(crate) name: Named,
+    /// Run this unit too, with its data and settings, which restarts the application; may be repeated
+    #[arg(long, value_name = "UNIT")]
+    pub(crate) unit: Vec<String>,
     /// Replicate this directory, which restarts the application, or copy it as the content of a farm; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Vec<String>,
@@ -145,6 +157,12 @@ pub(crate) struct Add {
     /// Copy the logins of Unix users to the standby
     #[arg(long)]
     pub(crate) logins: bool,
+    /// A URL or a command that succeeds only while the application works. It replaces the former test; `none` removes that
+    #[arg(long, value_name = "URL|COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) test: Option<String>,
+    /// Text that the response or the output of the test must contain
+    #[arg(long, value_name = "TEXT", requires = "test")]
+    pub(crate) expect: Option<String>,
     #[command(flatten)]
     pub(crate) sure: Sure,
 }

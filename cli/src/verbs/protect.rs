@@ -53,6 +53,8 @@ pub(crate) async fn protect(
         replace_standby: args.replace_standby,
         host_name: args.host_name,
         logins: args.logins,
+        test: args.test.clone().unwrap_or_default(),
+        expect: args.expect.clone().unwrap_or_default(),
         plan_digest: String::new(),
         dry_run: true,
         author: author(),
@@ -162,6 +164,7 @@ pub(super) async fn match_servers(
     let request = |dry_run| MatchRequest {
         module: module.clone(),
         from: args.from.clone().unwrap_or_default(),
+        host: args.host_settings,
         files: args.file.clone(),
         dry_run,
         author: author(),
@@ -234,6 +237,9 @@ pub(super) async fn add(args: &Add, daemon: &DaemonClient, output: &Output) -> R
         files: args.file.clone(),
         local: args.local.clone(),
         logins: args.logins,
+        units: args.unit.clone(),
+        test: args.test.clone().unwrap_or_default(),
+        expect: args.expect.clone().unwrap_or_default(),
         dry_run,
         author: author(),
     };

@@ -68,6 +68,10 @@ struct ProtectOptions {
     replace_standby: bool,
     host_name: Option<bool>,
     logins: Option<bool>,
+    /// A URL or a command that succeeds only while the application works.
+    test: String,
+    /// Text that its response or output must contain.
+    expect: String,
     /// From the dry run. Another plan is refused.
     plan_digest: String,
 }
@@ -97,6 +101,8 @@ async fn protect(
         replace_standby: options.replace_standby,
         host_name: options.host_name,
         logins: options.logins,
+        test: options.test,
+        expect: options.expect,
         plan_digest: options.plan_digest,
         dry_run: change.is_dry_run,
         author: change.person.author(),
@@ -148,6 +154,8 @@ struct MatchOptions {
     from: String,
     /// With `from`: only these paths are copied.
     files: Vec<String>,
+    /// Copies the settings of the host that the application depends on, instead of its files.
+    host_settings: bool,
 }
 
 /// Copies configuration files and aligns accounts; a dry run shows the differences
@@ -162,6 +170,7 @@ async fn match_servers(
     let request = MatchRequest {
         module: module.clone(),
         from: options.from.clone(),
+        host: options.host_settings,
         files: options.files.clone(),
         dry_run: change.is_dry_run,
         author: change.person.author(),
@@ -170,6 +179,7 @@ async fn match_servers(
     let command = [
         vec!["module", "match", &module],
         option("--from", &options.from),
+        Vec::from_iter(options.host_settings.then_some("--host-settings")),
         file_options(&options.files),
     ]
     .concat();
@@ -262,9 +272,13 @@ struct PathOptions {
     files: Vec<String>,
     local: Vec<String>,
     logins: bool,
+    units: Vec<String>,
+    /// Replaces the module's test; `none` removes it.
+    test: String,
+    expect: String,
 }
 
-/// Adds paths to a mirror; a directory restarts the application
+/// Adds units, paths or a test to a module; a unit or a directory restarts the application
 #[utoipa::path(post, path = "/api/v1/modules/{module}/paths", security(("bearer" = ["Protection/AddPaths"])), request_body = PathOptions)]
 async fn add_paths(
     change: Change,
@@ -278,6 +292,9 @@ async fn add_paths(
         files,
         local,
         logins,
+        units,
+        test,
+        expect,
     } = options;
     let request = AddPathsRequest {
         module,
@@ -285,17 +302,28 @@ async fn add_paths(
         files,
         local,
         logins,
+        units,
+        test,
+        expect,
         dry_run: change.is_dry_run,
         author: change.person.author(),
     };
     let mut command = vec!["module", "add", &request.module];
     for (name, paths) in [
+        ("--unit", &request.units),
         ("--dir", &request.directories),
         ("--file", &request.files),
         ("--local", &request.local),
     ] {
         command.extend(paths.iter().flat_map(|it| option(name, it)));
     }
+    command.extend(
+        [
+            option("--test", &request.test),
+            option("--expect", &request.expect),
+        ]
+        .concat(),
+    );
     command.extend(logins.then_some("--logins"));
     let mut client = change.app.daemon.protection();
     let call = client.add_paths(change.person.request(request.clone()));

@@ -309,6 +309,10 @@ kinds! {
         each module, after 10 s, next "{command}"
         en "settings of {module} do not follow to its standby: {detail}"
         fr "une partie de la configuration de {module} ne suit pas sur son serveur de secours : {detail:en}"
+    HostsDiffer "hosts_differ" Warning, disproves Standby:
+        each module, after 60 s, next "{command}"
+        en "{module} may behave differently after a failover, because its hosts differ in {detail}"
+        fr "{module} risque de se comporter autrement après une bascule, car ses hôtes diffèrent : {detail:en}"
     RolloutStopped "rollout_stopped" Warning, disproves Data:
         each module, after 10 s, next "{command}"
         en "the servers of {module} do not all have the same files: {detail}"
@@ -499,6 +503,7 @@ impl Kind {
         matches!(
             self,
             Kind::SettingsHeld
+                | Kind::HostsDiffer
                 | Kind::SystemDegraded
                 | Kind::SystemUnbootable
                 | Kind::WitnessTrusted

@@ -53,6 +53,8 @@ impl v1::ProtectRequest {
             ("--file", &self.files),
             ("--local", &self.local),
             ("--without", &self.without),
+            ("--test", from_ref(&self.test)),
+            ("--expect", from_ref(&self.expect)),
         ];
         let options = options.into_iter().flat_map(|(name, values)| {
             values

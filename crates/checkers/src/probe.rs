@@ -15,6 +15,7 @@ mod ping;
 mod process;
 mod protocol;
 mod tcp;
+mod test;
 mod unit;
 
 use crate::look::Look;
@@ -106,6 +107,7 @@ pub(crate) fn source_of(checker: &Checker, with: &Surroundings) -> Source {
         }),
         Probe::SplitBrain { hosts } => Arc::new(ping::AnyPing::new(hosts, &with.programs)),
         Probe::Process(wanted) => Arc::new(process::Process::new(wanted, with.processes.clone())),
+        Probe::Test(wanted) => Arc::new(test::Test::new(wanted.clone())),
         Probe::Unit { name } => Arc::new(unit::Unit::new(name, with.programs.retries())),
         Probe::Custom {
             program,

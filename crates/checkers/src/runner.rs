@@ -234,6 +234,7 @@ fn interval_of(checker: &Checker) -> Duration {
     let most = match &checker.probe {
         Probe::Module { .. } => INTERVAL_OF_MODULES_MAX,
         Probe::Tcp { .. }
+        | Probe::Test(_)
         | Probe::Ping { .. }
         | Probe::Interface { .. }
         | Probe::Address { .. }
@@ -254,7 +255,7 @@ fn interval_of(checker: &Checker) -> Duration {
 fn looks_skipped(checker: &Checker) -> u32 {
     match &checker.probe {
         Probe::Process(wanted) => wanted.looks_skipped.saturating_add(1),
-        Probe::Unit { .. } => 1,
+        Probe::Unit { .. } | Probe::Test(_) => 1,
         Probe::Tcp { .. } => u32::from(checker.when != When::Pre),
         Probe::Ping { .. }
         | Probe::Interface { .. }

@@ -3,6 +3,7 @@
 pub(crate) mod conntrack;
 pub(crate) mod route;
 pub(crate) mod socket_table;
+pub(crate) mod unix_sockets;
 
 use std::io;
 

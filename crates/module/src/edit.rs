@@ -11,11 +11,7 @@ pub fn append(text: &str, section: &str, element: &str) -> Option<String> {
         let start = usize::try_from(reader.buffer_position()).ok()?;
         let event = reader.read_event().ok()?;
         let end = usize::try_from(reader.buffer_position()).ok()?;
-        let name = text
-            .get(start..end)?
-            .split(|it: char| !it.is_alphanumeric() && it != '_')
-            .find(|it| !it.is_empty())
-            .unwrap_or_default();
+        let name = name_in(text.get(start..end)?);
         let (range, added) = match event {
             Event::End(_) if name.eq_ignore_ascii_case(section) => {
                 (start..start, format!("  {element}\n    "))
@@ -36,6 +32,47 @@ pub fn append(text: &str, section: &str, element: &str) -> Option<String> {
         text.replace_range(range, &added.replace('\n', line_end));
         return Some(text);
     }
+}
+
+/// Adds `element` before the first one that is called `name`. `None` if there is none.
+#[must_use]
+pub fn prepend(text: &str, name: &str, element: &str) -> Option<String> {
+    let place = find(text, name)?;
+    let before = &text[..place.start];
+    let space = &before[before.trim_end().len()..];
+    Some(format!("{before}{element}{space}{}", &text[place.start..]))
+}
+
+/// Removes the first element that is called `name`, if there is one.
+#[must_use]
+pub fn without(text: &str, name: &str) -> String {
+    match find(text, name) {
+        Some(place) => [text[..place.start].trim_end(), &text[place.end..]].concat(),
+        None => text.to_owned(),
+    }
+}
+
+/// The place of the first element that is called `name`.
+fn find(text: &str, name: &str) -> Option<std::ops::Range<usize>> {
+    let (mut reader, mut start) = (Reader::from_str(text), None);
+    loop {
+        let before = usize::try_from(reader.buffer_position()).ok()?;
+        let event = reader.read_event().ok()?;
+        let after = usize::try_from(reader.buffer_position()).ok()?;
+        let is_wanted = name_in(text.get(before..after)?).eq_ignore_ascii_case(name);
+        match event {
+            Event::Empty(_) if is_wanted => return Some(before..after),
+            Event::Start(_) if is_wanted => start = Some(before),
+            Event::End(_) if is_wanted => return Some(start?..after),
+            Event::Eof => return None,
+            _ => {}
+        }
+    }
+}
+
+fn name_in(tag: &str) -> &str {
+    let mut words = tag.split(|sign: char| !sign.is_alphanumeric() && sign != '_');
+    words.find(|word| !word.is_empty()).unwrap_or_default()
 }
 
 /// The offset just after the start tag of the root element.
@@ -112,6 +149,16 @@ fn a_drill_is_added_replaced_and_removed_without_a_trace() {
             [None, Some("0 3 1 * *")]
         );
         assert_eq!(with_drill(&monthly, None).unwrap(), plain);
+    }
+}
+
+#[test]
+fn an_element_is_preceded_or_removed() {
+    for element in ["<test/>", "<TEST a='>'></TEST >"] {
+        let text = format!("<a><!-- <test/> --><tests/>\n  {element}\n</a>");
+        assert_eq!(without(&text, "test"), "<a><!-- <test/> --><tests/>\n</a>");
+        let preceded = prepend(&text, "test", "<b/>").unwrap();
+        assert!(preceded.ends_with(&format!("\n  <b/>\n  {element}\n</a>")));
     }
 }
 

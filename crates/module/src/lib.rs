@@ -39,11 +39,11 @@ pub use configuration::{
 };
 pub use configuration::{BuiltIn, Compose, Engine, MirrorFact, OwnFact};
 pub use configuration::{Guest, Matching, MoveMethod, Units, is_system_unit, unit_name, unit_stem};
-pub use configuration::{NameUse, Names, Parts, ProbeProtocol, System};
+pub use configuration::{NameUse, Names, Parts, ProbeProtocol, System, Test};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};
 pub use duration::duration;
-pub use edit::{append, drill_of, with_drill};
+pub use edit::{append, drill_of, prepend, with_drill, without};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
 pub use fstab::missing_disk;

@@ -50,6 +50,14 @@ pub struct Account {
     used_by: Option<String>,
 }
 
+impl Account {
+    /// Whether clients can log in to it with an SSH key.
+    pub(crate) fn has_authorized_keys(&self) -> bool {
+        let keys = Path::new(&self.home).join(".ssh/authorized_keys");
+        keys.metadata().is_ok_and(|file| file.len() > 0)
+    }
+}
+
 /// The accounts of a server.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Accounts(Vec<Account>);

@@ -58,6 +58,8 @@ pub struct Application {
     pub is_write_behind: bool,
     /// The host name that it keeps on the standby, and why.
     pub host_name: Option<(String, String)>,
+    /// The operator's test.
+    pub test: Option<module::Test>,
     /// What a failover may cost.
     pub risks: Vec<String>,
 }
@@ -137,7 +139,7 @@ impl Application {
     }
 
     /// Moves the directories of a farm into `matching`. The logs among them stay on each server.
-    pub(crate) fn keep_content(&mut self) {
+    pub fn keep_content(&mut self) {
         let content = BTreeSet::from_iter(self.replicated.keys().cloned());
         let inside = self
             .local
@@ -179,6 +181,32 @@ impl Application {
                 r#"<interface_list><interface><{interface}{kind}><virtual_addr addr="{it}"/></{interface}></interface></interface_list>"#
             )
         };
+        let cache = if self.is_write_behind {
+            r#" cache="writebehind""#
+        } else {
+            ""
+        };
+        let mut sections = vec![section("vip", "", address.map(address_line))];
+        for (name, elements) in self.elements(address) {
+            let attributes = match name {
+                "rfs" => format!(r#"{cache} verifyat="0 3 1 * *""#),
+                "match" if self.matching.follows => r#" follow="on""#.to_owned(),
+                _ => String::new(),
+            };
+            sections.push(section(name, &attributes, elements));
+            sections.extend(self.compose.iter().filter(|_| name == "systemd").map(|it| {
+                let (engine, projects, directory) = (it.engine.name(), literal(&it.names()), literal(&it.directory.to_string_lossy()));
+                format!("    <compose engine=\"{engine}\" projects=\"{projects}\" dir=\"{directory}\"/>\n")
+            }));
+        }
+        define_literals(format!(
+            "{CREATED_BY_PROTECT}\n<safe>\n  <service mode=\"{mode}\">\n{}  </service>\n</safe>\n",
+            sections.concat()
+        ))
+    }
+
+    /// The elements of each section that `skcli module add` can extend.
+    pub fn elements(&self, address: Option<IpAddr>) -> [(&'static str, Vec<String>); 5] {
         let directory_line = |directory: &PathBuf| {
             let inside = self
                 .local
@@ -210,7 +238,7 @@ impl Application {
             required,
             accounts,
             packages,
-            follows,
+            follows: _,
             content,
             has_logins,
         } = &self.matching;
@@ -223,52 +251,26 @@ impl Application {
             elements("package name", packages),
             Vec::from_iter(has_logins.then(|| "<logins/>".to_owned())),
         ];
-        let cache = if self.is_write_behind {
-            r#" cache="writebehind""#
-        } else {
-            ""
-        };
-        let sections = [
-            section("vip", "", address.map(address_line)),
-            section(
-                "rfs",
-                &format!(r#"{cache} verifyat="0 3 1 * *""#),
-                self.replicated
-                    .keys()
-                    .filter(|_| !self.is_farm)
-                    .map(directory_line),
-            ),
-            section("systemd", "", elements("unit name", &self.units)),
-            String::from_iter(self.compose.iter().map(|it| {
-                let (engine, projects, directory) = (it.engine.name(), literal(&it.names()), literal(&it.directory.to_string_lossy()));
-                format!("    <compose engine=\"{engine}\" projects=\"{projects}\" dir=\"{directory}\"/>\n")
-            })),
-            section(
+        let directories = self.replicated.keys().filter(|_| !self.is_farm);
+        let host_name = self.host_name.iter().map(|(name, _)| name);
+        let probes = self.probes(address).into_iter().map(probe_line);
+        let test = self.test.iter().map(module::Test::element);
+        [
+            ("rfs", directories.map(directory_line).collect()),
+            ("systemd", elements("unit name", &self.units)),
+            (
                 "vhost",
-                "",
-                elements(
-                    r#"virtualhostname units="on" name"#,
-                    self.host_name.iter().map(|it| &it.0),
-                ),
+                elements(r#"virtualhostname units="on" name"#, host_name),
             ),
-            section(
-                "match",
-                if *follows { r#" follow="on""# } else { "" },
-                matching.concat(),
-            ),
-            section(
+            ("match", matching.concat()),
+            (
                 "check",
-                "",
-                self.probes(address)
-                    .into_iter()
-                    .map(probe_line)
-                    .chain(self.port_checkers(address)),
+                probes
+                    .chain(self.port_checkers(address))
+                    .chain(test)
+                    .collect(),
             ),
-        ];
-        define_literals(format!(
-            "{CREATED_BY_PROTECT}\n<safe>\n  <service mode=\"{mode}\">\n{}  </service>\n</safe>\n",
-            sections.concat()
-        ))
+        ]
     }
 }
 

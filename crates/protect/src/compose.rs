@@ -6,6 +6,7 @@ pub(crate) mod container;
 mod definition;
 pub mod engine;
 pub mod guard;
+pub(crate) mod jobs;
 pub(crate) mod layer;
 pub mod lifecycle;
 pub mod observation;

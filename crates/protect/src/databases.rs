@@ -199,6 +199,42 @@ pub fn is_redis(program: &str) -> bool {
         .any(|it| it.protocol == "redis" && it.programs.contains(&program))
 }
 
+/// The name of the program, if `command` starts Redis with neither an append-only file nor a configuration file that could ask for one.
+pub(crate) fn redis_without_log<'a>(command: &[&'a str]) -> Option<&'a str> {
+    let words = command.iter().flat_map(|word| word.split_whitespace());
+    let words = words.map(|word| word.trim_matches(['"', '\'']));
+    let mut words = words.skip_while(|word| !is_redis(tree::name(Path::new(word))));
+    let (program, arguments) = (tree::name(Path::new(words.next()?)), Vec::from_iter(words));
+    let has_file = arguments
+        .first()
+        .is_some_and(|first| !first.starts_with("--"));
+    let has_log = arguments
+        .array_windows()
+        .any(|[name, value]| *name == "--appendonly" && *value != "no");
+    (!has_file && !has_log).then_some(program)
+}
+
+#[test]
+fn regression_a_container_of_redis_is_judged_by_its_command() {
+    for (command, expected) in [
+        (&["docker-entrypoint.sh", "redis-server"][..], true),
+        (
+            &["sh", "-c", "exec /bin/redis-server --requirepass \"$KEY\""],
+            true,
+        ),
+        (&["redis-server", "--appendonly", "no"], true),
+        (&["redis-server", "--save", "", "--appendonly yes"], false),
+        (&["redis-server", "/etc/redis.conf"], false),
+        (&["nginx"], false),
+    ] {
+        assert_eq!(
+            redis_without_log(command).is_some(),
+            expected,
+            "{command:?}"
+        );
+    }
+}
+
 /// The risk of a Redis without an append-only file. Fails if the restart itself could lose its keys.
 pub(crate) fn redis_risk(process: &Process) -> Result<Option<String>> {
     let (unit, directory) = (&process.unit, process.link("cwd").unwrap_or_default());

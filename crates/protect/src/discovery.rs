@@ -5,21 +5,24 @@ mod containers;
 mod data;
 mod hang_probes;
 pub(crate) mod left_behind;
+mod renames;
 mod running;
 mod settings;
 mod units;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Account, Accounts, Kind};
 use crate::application::Application;
+use crate::connections::{Connection, Ends, Partners, Seen};
 use crate::error::{Error, Result};
 use crate::processes::{self, Process};
 use crate::systemd::{Systemd, Unit, is_among};
-use crate::{databases, host_name, tree};
+use crate::{databases, guard, host_name, tree};
 pub use running::{AwaitStart, ListServices, Service};
 
 const STATE_PARENTS: [&str; 4] = ["/var/lib", "/var/spool", "/var/opt", "/srv"];
@@ -59,6 +62,14 @@ pub struct Discover {
     pub written: BTreeSet<PathBuf>,
     /// The files in `/etc` that it has opened.
     pub opened: BTreeSet<PathBuf>,
+    /// The directories between which it has renamed files.
+    pub renames: BTreeSet<(PathBuf, PathBuf)>,
+    /// The connections between the services of the server.
+    pub connections: Vec<(Connection, Seen)>,
+    /// Those of all modules.
+    pub virtual_ips: Vec<IpAddr>,
+    /// The units are added to the module, which exists. They need no data of their own.
+    pub is_addition: bool,
 }
 
 /// Lists all units of an application, so that the daemon can ask its watcher about them.
@@ -84,6 +95,9 @@ struct Subject<'a> {
 
 impl Discover {
     pub(crate) fn run(mut self, root: &Path) -> Result<Application> {
+        if self.is_addition {
+            self.local.retain(|path| path.exists());
+        }
         let (systemd, containers) = (
             Systemd::of(root),
             containers::Containers::find(root, &mut self)?,
@@ -112,7 +126,21 @@ impl Discover {
         if let Some(containers) = &containers {
             containers.add_record(&mut hints, &mut found);
         }
-        data::find(root, &subject, &hints, &mut found)?;
+        let mut units = found.guarded.clone();
+        if self.is_addition {
+            units.extend(guard::Guard::new(root, &self.module).units());
+        }
+        let ends = Ends {
+            units: &units,
+            published: &containers
+                .as_ref()
+                .map_or(Vec::new(), containers::Containers::ports),
+            virtual_ips: &self.virtual_ips,
+        };
+        let mut partners = Partners::new();
+        ends.update(&mut partners, &self.connections);
+        let connected = left_behind::connected(root, &units, &partners)?;
+        data::find(root, &subject, &hints, &connected, &mut found)?;
         if let Some(containers) = &containers {
             containers.add_paths(&mut hints, &mut found);
         }
@@ -126,31 +154,31 @@ impl Discover {
             .max();
         let directories = Vec::from_iter(found.replicated.keys().cloned());
         subject.find_ports(&mut found)?;
+        let declared = left_behind::declared(root, &units, &found.matching, true)?;
+        let services = left_behind::merged(connected, declared);
+        found
+            .risks
+            .extend(services.iter().map(left_behind::Service::risk));
         if self.is_farm {
             hang_probes::add(&subject, &mut found);
-            found.risks.extend(left_behind::services(
-                root,
-                &found.guarded,
-                &found.matching,
-                true,
-            )?);
             found.keep_content();
             return Ok(found);
         }
-        processes::require_unused(&processes, &found.guarded, &directories)?;
+        processes::require_unused(&processes, &units, &directories)?;
         if !found.units.is_empty() {
             found.host_name = subject.find_host_name(&found)?;
         }
         hang_probes::add(&subject, &mut found);
-        let mut risks = left_behind::services(root, &found.guarded, &found.matching, true)?;
-        risks.extend(left_behind::cron_jobs(
+        found.risks.extend(left_behind::cron_jobs(
             &found.units,
             &found.matching,
             &directories,
         ));
-        found.risks.extend(risks);
+        found
+            .risks
+            .extend(renames::risk(&self.renames, &directories));
         if let Some(containers) = containers {
-            containers.finish(&contained, &mut found)?;
+            containers.finish(root, &contained, &mut found)?;
         }
         Ok(found)
     }

@@ -7,6 +7,7 @@ use module::Matching;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Account, Accounts, Kind, Names};
+use crate::connections::Partners;
 use crate::discovery::left_behind;
 use crate::fallback::starts::{self, Known};
 use crate::files::{Listing, Local, Past, Snapshot};
@@ -150,6 +151,9 @@ pub struct Survey {
     pub directories: Vec<PathBuf>,
     /// The key of the digests.
     pub key: [u8; 32],
+    /// Those that it has had on this server.
+    #[serde(default)]
+    pub partners: Partners,
 }
 
 /// The result of [`Survey`].
@@ -166,6 +170,9 @@ pub struct Summary {
     /// What would not follow a failover from this server.
     #[serde(default)]
     pub left_behind: Vec<String>,
+    /// The units among those that belong to no module.
+    #[serde(default)]
+    pub addable_units: Vec<String>,
     /// The packages and programs.
     pub software: Software,
 }
@@ -182,10 +189,20 @@ impl Survey {
             &self.matching,
             &self.directories,
         ));
-        if guard.is_permitted() {
-            left_behind.extend(left_behind::services(root, &units, &self.matching, false)?);
-        }
+        let declared = match guard.is_permitted() {
+            true => left_behind::declared(root, &units, &self.matching, false)?,
+            false => Vec::new(),
+        };
+        // A former primary reports them too, because the new one cannot see a connection that fails.
+        let mut connected = left_behind::connected(root, &units, &self.partners)?;
+        connected.retain(|service| service.module.as_ref() != Some(&self.module));
+        let services = left_behind::merged(connected, declared);
+        left_behind.extend(services.iter().map(left_behind::Service::sentence));
         Ok(Summary {
+            addable_units: services
+                .into_iter()
+                .filter_map(|service| service.module.is_none().then_some(service.unit))
+                .collect(),
             left_behind,
             digests: files
                 .iter()

@@ -4,7 +4,7 @@ mod containers;
 pub mod conversion;
 mod dependents;
 mod files;
-mod firewall;
+pub(crate) mod firewall;
 mod health;
 mod journal;
 mod network;

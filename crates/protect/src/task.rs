@@ -37,6 +37,9 @@ use crate::guest::migration::{CancelMove, DiscardGuest, ExpectGuest, SendGuest};
 use crate::guest::observation::{GuestSummary, ListGuests, Observation, ObserveGuest};
 use crate::guest::requirements::CheckHost;
 use crate::host_name::SetHostName;
+use crate::host_settings::{
+    ApplyHostSettings, FindHostSettings, ReadHostKeys, ReadHostSettings, Values,
+};
 use crate::inventory::{Inspect, Inventory, Summary, Survey};
 use crate::logins::{ChangeLogins, Logins, ReadLogins};
 use crate::profile::{Profile, TakeProfile};
@@ -116,6 +119,10 @@ tasks! {
     ReadLogins -> Logins,
     ChangeLogins -> BTreeMap<String, String>,
     SetHostName -> Vec<String>,
+    FindHostSettings -> Values,
+    ReadHostSettings -> Values,
+    ReadHostKeys -> BTreeMap<String, String>,
+    ApplyHostSettings -> (),
     TakeProfile -> Profile,
     CheckStandby -> Vec<OwnData>,
     Vacate -> (),

@@ -73,6 +73,19 @@ impl Disks {
         let pending = state.table.lock().take_pending();
         self.search_crowded(state);
         self.resolve(state, pending);
+        let renames = std::mem::take(&mut state.table.lock().pending_renames);
+        for (access, to) in renames {
+            let path_of = |directory| {
+                self.path_of(access.file_system, directory)
+                    .filter(|path| path.to_str().is_some())
+            };
+            if let Some((from, to)) = path_of(&access.directory).zip(path_of(&to)) {
+                state
+                    .table
+                    .lock()
+                    .add_rename(&access.owner, from, to, Instant::now());
+            }
+        }
         Ok(())
     }
 
@@ -276,6 +289,8 @@ fn mark(state: &State, mount: &Mount) -> io::Result<[u64; 2]> {
     state
         .writes
         .watch_file_system(&directory, WRITES | libc::FAN_ONDIR)?;
+    // Linux has this since 5.17. It only improves a plan.
+    let _ = state.writes.watch_file_system(&directory, libc::FAN_RENAME);
     state
         .reads
         .watch_file_system(&directory, libc::FAN_CLOSE_NOWRITE)?;

@@ -1,9 +1,11 @@
-//! `sknode --watch`: records which files each service writes and reads on the local disks.
+//! `sknode --watch`: records which files each service writes and reads on the local disks, and to which other services it connects.
 //!
-//! Three threads share one `State`. `reader` attributes events to control groups, and accesses no disk, so it keeps up with the kernel.
-//! `disks` sets the marks and turns file handles into paths. The main thread responds to the daemon, one line of JSON each way.
+//! Four threads share one `State`. `reader` attributes events to control groups, and accesses no disk, so it keeps up with the kernel.
+//! `disks` sets the marks and turns file handles into paths. `connections` takes samples. The main thread responds to the daemon, one
+//! line of JSON each way.
 //! What the paths mean is decided in `protect::coverage`. See docs/internals/protection.md.
 
+mod connections;
 mod disks;
 mod owner;
 mod reader;
@@ -18,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use fanotify::Group;
 use parking_lot::{Condvar, Mutex};
+use protect::connections::{Connection, Seen};
 pub use protect::coverage::LASTING;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +52,10 @@ pub struct Activity {
     pub opened: BTreeSet<PathBuf>,
     /// A sample of the other files that it has read, without those of the distribution.
     pub read: BTreeSet<PathBuf>,
+    /// Pairs of directories between which it has renamed a file.
+    pub renames: BTreeSet<(PathBuf, PathBuf)>,
+    /// The connections between the services of the server, whichever application was asked about.
+    pub connections: Vec<(Connection, Seen)>,
     /// Counts the changes in `/etc` by any process.
     pub setting_changes: u64,
     /// For how long no event has been lost.
@@ -107,7 +114,7 @@ fn start() -> io::Result<Arc<State>> {
         has_work: Condvar::new(),
         disks: Mutex::default(),
     });
-    for work in [reader::run, disks::run] {
+    for work in [reader::run, disks::run, connections::run] {
         let state = Arc::clone(&state);
         std::thread::Builder::new().spawn(move || {
             let Err(error) = work(&state);
@@ -123,9 +130,10 @@ impl State {
     fn activity(&self, query: &Query) -> io::Result<Activity> {
         let mut disks = self.disks.lock();
         disks.update(self)?;
+        let activity = self.table.lock().activity(query, Instant::now());
         Ok(Activity {
-            unwatched: disks.unwatched(),
-            ..self.table.lock().activity(query, Instant::now())
+            unwatched: disks.unwatched().or(activity.unwatched),
+            ..activity
         })
     }
 }

@@ -50,7 +50,7 @@ impl Owners {
     }
 }
 
-fn application(groups: &str) -> Option<String> {
+pub(crate) fn application(groups: &str) -> Option<String> {
     let path = groups.lines().find_map(|it| it.strip_prefix("0::/"))?;
     let names = Vec::from_iter(path.split('/').filter(|it| !it.ends_with(".slice")));
     let is_of_daemon = |name: &str| {

@@ -179,8 +179,11 @@ fn record(
                 directory,
             };
             let (name, file) = (name.to_owned(), event.file());
-            backlog.push(Box::new(move |table| {
-                table.enqueue(access, &name, file, now)
+            // The second record of such an event is the new directory.
+            let is_rename = event.has(libc::FAN_RENAME);
+            backlog.push(Box::new(move |table| match file {
+                Some(to) if is_rename => table.enqueue_rename(access, to),
+                file => table.enqueue(access, &name, file, now),
             }));
         }
     }

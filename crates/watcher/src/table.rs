@@ -1,12 +1,14 @@
 //! What each application has done, in bounded memory. Pure.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ffi::{OsStr, OsString};
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use fanotify::FileHandle;
+use protect::connections::{Connection, Seen};
 
 use crate::owner::Owner;
 use crate::{Activity, LASTING, Query};
@@ -18,6 +20,10 @@ const READ_MAX: usize = 128;
 const NEW_READS_MAX: usize = 1000;
 const NEW_READS_PERIOD: std::time::Duration = std::time::Duration::from_secs(30);
 const APPLICATIONS_MAX: usize = 128;
+const CONNECTIONS_MAX: usize = 256;
+/// Pairs of directories: of one application, and of those whose paths have not been looked up yet.
+const RENAMES_MAX: usize = 32;
+const PENDING_RENAMES_MAX: usize = 256;
 const USERS_MAX: usize = 8;
 /// Directories whose paths have not been looked up yet.
 const PENDING_MAX: usize = 4096;
@@ -48,7 +54,12 @@ pub(crate) type Pending = HashMap<Access, Names>;
 pub(crate) struct Table {
     pending: Pending,
     pending_names: usize,
+    /// Each with the directory that has received the file.
+    pub(crate) pending_renames: HashSet<(Access, FileHandle)>,
     applications: HashMap<Arc<str>, Record>,
+    connections: BTreeMap<Connection, Seen>,
+    /// Why the last sample of connections has failed.
+    unsampled: Option<String>,
     pub(crate) complete_since: Instant,
     pub(crate) setting_changes: u64,
     pub(crate) has_new_mounts: bool,
@@ -62,6 +73,8 @@ struct Record {
     written: BTreeMap<PathBuf, (Instant, Instant)>,
     opened: BTreeMap<PathBuf, Instant>,
     read: BTreeMap<PathBuf, Instant>,
+    /// By the two paths at which the directories part.
+    renames: BTreeMap<[PathBuf; 2], (PathBuf, PathBuf)>,
     /// The start of the period, and their number in it.
     new_reads: (Instant, usize),
     users: BTreeSet<u32>,
@@ -74,7 +87,10 @@ impl Table {
         Table {
             pending: Pending::new(),
             pending_names: 0,
+            pending_renames: HashSet::new(),
             applications: HashMap::new(),
+            connections: BTreeMap::new(),
+            unsampled: None,
             complete_since: now,
             setting_changes: 0,
             has_new_mounts: true,
@@ -84,7 +100,10 @@ impl Table {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        !self.pending.is_empty() || self.has_new_mounts || self.has_new_directories
+        !self.pending.is_empty()
+            || !self.pending_renames.is_empty()
+            || self.has_new_mounts
+            || self.has_new_directories
     }
 
     pub(crate) fn is_filling(&self) -> bool {
@@ -122,6 +141,58 @@ impl Table {
                 self.pending_names += 1;
             }
             names.push_back((name.to_owned(), file));
+        }
+    }
+
+    pub(crate) fn enqueue_rename(&mut self, from: Access, to: FileHandle) {
+        if from.directory != to && self.pending_renames.len() < PENDING_RENAMES_MAX {
+            self.pending_renames.insert((from, to));
+        }
+    }
+
+    /// It keeps the renames between the most distant directories, because those are the likeliest to leave a mirror.
+    pub(crate) fn add_rename(&mut self, owner: &Owner, from: PathBuf, to: PathBuf, now: Instant) {
+        let Some(Record { renames, .. }) = self.record(owner, now) else {
+            return;
+        };
+        let common = from
+            .iter()
+            .zip(&to)
+            .take_while(|(one, other)| one == other)
+            .count();
+        let parting = [&from, &to].map(|path| PathBuf::from_iter(path.iter().take(common + 1)));
+        renames.insert(parting, (from, to));
+        let deepest = renames
+            .keys()
+            .max_by_key(|[path, _]| path.iter().count())
+            .cloned();
+        if let Some(deepest) = deepest.filter(|_| renames.len() > RENAMES_MAX) {
+            renames.remove(&deepest);
+        }
+    }
+
+    /// Each connection of a `sample` comes with whether it is new.
+    pub(crate) fn add_connections(
+        &mut self,
+        sample: io::Result<Vec<(Connection, bool)>>,
+        number: u64,
+    ) {
+        self.unsampled = (sample.as_ref().err()).map(|error| {
+            format!("the connections cannot be listed without tcp_diag and unix_diag: {error}")
+        });
+        for (connection, is_new) in sample.into_iter().flatten() {
+            if connection.server.as_ref() != Some(&connection.client) {
+                let seen = self.connections.entry(connection).or_default();
+                (seen.opened, seen.last) = (if is_new { number } else { seen.opened }, number);
+            }
+        }
+        if self.connections.len() > CONNECTIONS_MAX {
+            let mut all = Vec::from_iter(std::mem::take(&mut self.connections));
+            all.sort_by_key(|(connection, seen)| {
+                std::cmp::Reverse((connection.server.is_some(), seen.last))
+            });
+            self.connections
+                .extend(all.into_iter().take(CONNECTIONS_MAX));
         }
     }
 
@@ -201,6 +272,7 @@ impl Table {
                 written: BTreeMap::new(),
                 opened: BTreeMap::new(),
                 read: BTreeMap::new(),
+                renames: BTreeMap::new(),
                 new_reads: (now, 0),
                 users: BTreeSet::new(),
                 rank: (false, now),
@@ -217,6 +289,8 @@ impl Table {
         let mut activity = Activity {
             setting_changes: self.setting_changes,
             complete_for: now - self.complete_since,
+            connections: Vec::from_iter(self.connections.clone()),
+            unwatched: self.unsampled.clone(),
             ..Activity::default()
         };
         for (_, record) in self
@@ -225,6 +299,7 @@ impl Table {
             .filter(|it| systemd::is_among(it.0, &query.owners))
         {
             record.rank.0 = true;
+            activity.renames.extend(record.renames.values().cloned());
             for (path, (first, _)) in record.written.iter().filter(|it| is_recent(it.1.1)) {
                 let list = if now - *first >= LASTING {
                     &mut activity.written
@@ -303,6 +378,25 @@ mod tests {
         assert!(written(&mut table, now).is_empty());
         let sample = written(&mut table, now + LASTING);
         assert!(sample.len() == WRITTEN_MAX && sample.contains(Path::new("/srv/shop/orders/1")));
+    }
+
+    #[test]
+    fn renames_within_the_data_hide_none_from_elsewhere() {
+        let now = Instant::now();
+        let mut table = Table::new(now);
+        let upload = (PathBuf::from("/var/tmp"), PathBuf::from("/var/lib/shop"));
+        table.add_rename(&shop(0), upload.0.clone(), upload.1.clone(), now);
+        for number in 0..1000 {
+            let [from, to] =
+                ["tmp", "new"].map(|name| format!("/var/lib/shop/{number}/{name}").into());
+            table.add_rename(&shop(0), from, to, now);
+        }
+        let query = Query {
+            owners: vec!["shop.service".to_owned()],
+            ..Query::default()
+        };
+        let renames = table.activity(&query, now).renames;
+        assert!(renames.len() == RENAMES_MAX && renames.contains(&upload));
     }
 
     #[test]

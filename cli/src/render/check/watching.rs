@@ -64,6 +64,7 @@ fn up(probe: &Probe) -> String {
         },
         Probe::SplitBrain { hosts } => format!("one of {} responds to ping", hosts.join(", ")),
         Probe::Process(process) => processes(process),
+        Probe::Test(_) => "the application passes its test".to_owned(),
         Probe::Unit { name } => format!("systemd runs {name}"),
     }
 }

@@ -33,6 +33,8 @@ impl Protect {
             no_data: all.no_data,
             logins: all.logins,
             host_name: all.host_name,
+            test: all.test,
+            expect: all.expect,
             ..ProtectRequest::default()
         }
     }
@@ -70,6 +72,8 @@ impl Protect {
         if (&known.service, &known.heart, &known.guest, known.rfs.ack)
             != (&plain.service, &plain.heart, &plain.guest, plain.rfs.ack)
             || known.user.is_some()
+            || known.test().is_some()
+                && (known.mode == Mode::Farm || known.guest.is_some() || known.system.is_some())
         {
             return None;
         }
@@ -127,6 +131,14 @@ impl Protect {
             no_data: !farm && known.rfs.directories.is_empty(),
             logins: matching.has_logins.then_some(true),
             host_name: known.host_name_of_units().map(|_| true),
+            test: known
+                .test()
+                .map(|test| test.with.clone())
+                .unwrap_or_default(),
+            expect: known
+                .test()
+                .map(|test| test.expected.clone())
+                .unwrap_or_default(),
             ..Protect::default()
         })
     }
@@ -155,7 +167,19 @@ impl Protect {
             };
             Vec::from_iter(named.iter().filter(is_new).cloned())
         };
+        let has_test = known.test().map_or(self.test == "none", |test| {
+            test.with == self.test.trim() && test.expected == self.expect
+        });
+        let [test, expect] = [&self.test, &self.expect].map(|text| {
+            if has_test {
+                String::new()
+            } else {
+                text.clone()
+            }
+        });
         AddPathsRequest {
+            test,
+            expect,
             directories: outside(&self.directories, &directories),
             files: outside(&self.files, &copied),
             local: outside(&self.local, &Vec::from_iter(&matching.ignored)),

@@ -10,7 +10,7 @@ use netlink_packet_core::NlasIterator;
 
 use super::{Client, bytes_at};
 
-const SOCK_DIAG_BY_FAMILY: u16 = 20;
+pub(super) const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;
 /// The size of `struct inet_diag_msg`, which the attributes follow.
 const MESSAGE_BYTES: usize = 72;

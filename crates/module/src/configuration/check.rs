@@ -27,6 +27,7 @@ const TAGS: &[&str] = &[
     "custom",
     "module",
     "splitbrain",
+    "test",
 ];
 const ALL_STATES: &[&str] = &["prim", "second", "both", "pre"];
 /// What may follow while the application runs.
@@ -63,6 +64,9 @@ pub(super) fn read(
     }
     for custom in reading.all(element, "custom") {
         add(custom, read_custom(custom, reading)?)?;
+    }
+    if let Some(test) = reading.optional(element, "test")? {
+        add(test, (super::Test::read(test, reading)?, None))?;
     }
     // The default rules say what follows from these.
     for interface in reading.all(element, "intf") {

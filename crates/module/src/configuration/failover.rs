@@ -32,6 +32,7 @@ const CLASSES: &[&str] = &[
     "module",
     "splitbrain",
     "proc",
+    "test",
     "connections",
     "mount",
     "heartbeat",
@@ -182,6 +183,7 @@ fn two_looks(checker: &Checker) -> Option<Duration> {
         // A look at the processes of this machine takes far less than its limit.
         Probe::Process(_) | Probe::Unit { .. } => PROCESS_LOOK,
         Probe::Tcp { .. }
+        | Probe::Test(_)
         | Probe::Ping { .. }
         | Probe::Interface { .. }
         | Probe::Address { .. }

@@ -74,7 +74,7 @@ impl Checker {
             Probe::Tcp {
                 protocol: Some(_),
                 ..
-            }
+            } | Probe::Test(_)
         )
     }
 }
@@ -83,7 +83,7 @@ impl Checker {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, derive_more::Display)]
 #[display("{class}.{id}")]
 pub struct ResourceName {
-    /// Kind of the checker: `tcp`, `ping`, `intf`, `ip`, `custom`, `module`, `splitbrain`, `proc`.
+    /// Kind of the checker: `tcp`, `ping`, `intf`, `ip`, `custom`, `module`, `splitbrain`, `proc`, `test`.
     pub class: String,
     /// `ident` of the checker, or the name of the process.
     pub id: String,
@@ -192,6 +192,8 @@ pub enum Probe {
     },
     /// Processes run, as many as they should.
     Process(ProcessProbe),
+    /// The operator's test succeeds.
+    Test(super::Test),
     /// A unit of systemd is active.
     Unit {
         /// Its name, with or without `.service`.

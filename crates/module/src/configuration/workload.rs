@@ -128,7 +128,14 @@ impl Configuration {
     #[must_use]
     pub fn managed_health(&self) -> Option<&'static str> {
         match (&self.system, &self.compose) {
-            _ if !self.units.is_empty() => None,
+            _ if self
+                .units
+                .names
+                .iter()
+                .any(|name| !name.ends_with(".timer")) =>
+            {
+                None
+            }
             (Some(_), _) => Some("the services of the system run, and have their ports open"),
             (_, Some(_)) => Some("the containers run, and pass the health checks that they have"),
             (None, None) => None,

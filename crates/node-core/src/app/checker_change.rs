@@ -117,6 +117,13 @@ pub fn of_address<'a>(
             | Probe::Module {
                 host: Some(host), ..
             } => host.split(',').filter_map(|ip| ip.parse().ok()).collect(),
+            Probe::Test(test) => {
+                let words = test
+                    .with
+                    .split(|sign: char| !sign.is_ascii_hexdigit() && !".:".contains(sign));
+                let hosts = words.flat_map(|word| word.split(':').chain([word]));
+                hosts.filter_map(|host| host.parse().ok()).collect()
+            }
             Probe::Address { address }
             | Probe::OwnAddress { address }
             | Probe::Connections { address } => vec![*address],

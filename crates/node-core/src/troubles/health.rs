@@ -244,9 +244,12 @@ impl<'a> Assessment<'a> {
     }
 
     fn memory(&mut self, primary: ServerId, service: &ServiceProbes) {
-        let redis = service
-            .is_redis_in_memory
-            .then_some(("Redis has no append-only file", REDIS_REMEDY));
+        let of_container = service
+            .containers
+            .as_ref()
+            .and_then(|probes| probes.redis_remedy.as_deref());
+        let redis = of_container.or(service.is_redis_in_memory.then_some(REDIS_REMEDY));
+        let redis = redis.map(|remedy| ("Redis has no append-only file", remedy));
         let other = service.settings.as_ref().and_then(|it| it.unsaved.as_ref());
         let other =
             other.and_then(|it| Some((it.result.as_ref()?.detail.as_str(), it.next.as_str())));
@@ -267,6 +270,15 @@ impl<'a> Assessment<'a> {
                         "skcli", "module", "exec", module, "--", "sh", "-c", &command,
                     ]),
                     String::new(),
+                ),
+                // A server that starts with that option ignores its snapshot, so the running one must have written the file.
+                false if of_container.is_some() && service.is_redis_in_memory => (
+                    command,
+                    ", with -a or -p if it needs them; it must print OK. The status then has the second step".to_owned(),
+                ),
+                false if of_container.is_some() => (
+                    "vi compose.yaml".to_owned(),
+                    ": add --appendonly yes to its command, and run compose up -d once `redis-cli info` shows aof_rewrite_in_progress:0".to_owned(),
                 ),
                 false => (command, format!("; then: skcli module match {module}")),
             };
@@ -330,6 +342,11 @@ impl<'a> Assessment<'a> {
                     found.trouble.next_command.clone_from(&held.next);
                 }
             }
+        }
+        if let Some(hosts) = &audit.hosts {
+            let detail = hosts.result.as_ref().map_or("", |result| &result.detail);
+            let fields = [("detail", detail), ("command", &hosts.next)];
+            self.raise(Kind::HostsDiffer, Some(primary), &fields);
         }
         if let Some(saved) = &audit.reverted {
             self.raise(Kind::SettingsReverted, Some(primary), &[("names", saved)]);

@@ -238,7 +238,13 @@ fn of_module(input: &HealthInput<'_>, record: &Outline, is_check: bool) -> Vec<F
         }
     }
     findings.extend(compare(module, &surveys));
-    findings.extend(left_behind(module, &surveys));
+    let active = Vec::from_iter(
+        record
+            .active
+            .iter()
+            .map(|server| input.state.name_of(*server)),
+    );
+    findings.extend(left_behind(module, &surveys, &active));
     for (host, name) in &hosts {
         let disks = input.live(*host).and_then(|it| it.member.disks.as_ref());
         let unknown = disks
@@ -409,12 +415,32 @@ fn unfenced(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
     Some(Finding::new(Kind::Unfenced, module, &fields, &next))
 }
 
-fn left_behind(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
+/// A service must be added on the server where the application has used it, because that one has its data.
+fn left_behind(module: &str, surveys: &[Surveyed<'_>], active: &[String]) -> Option<Finding> {
     let names = listed(surveys.iter().flat_map(|it| it.1.left_behind.clone()))?;
     let fields = [("module", module), ("names", &names)];
-    let next = format!(
-        "skcli module config {module} --export DIRECTORY    # add units to <systemd> and files to <match>, then: skcli module config {module} DIRECTORY"
-    );
+    let is_active = |server: &str| active.iter().any(|name| name == server);
+    let with_units = surveys
+        .iter()
+        .filter(|(_, survey)| !survey.addable_units.is_empty());
+    let next = match with_units.max_by_key(|(server, _)| is_active(server)) {
+        Some((server, survey)) => {
+            let options = survey
+                .addable_units
+                .iter()
+                .flat_map(|unit| ["--unit", unit]);
+            let options = module::shell_words(&Vec::from_iter(options));
+            let first = (!is_active(server))
+                .then(|| format!("skcli module switchover {module} --wait 300 && "));
+            let first = first.unwrap_or_default();
+            format!(
+                "{first}skcli module add {module} {options}    # on {server}; or let the client connect to a virtual IP"
+            )
+        }
+        None => format!(
+            "skcli module add {module} --file PATH    # for each file of cron, after changing its jobs; between modules, connect to a virtual IP"
+        ),
+    };
     Some(Finding::new(Kind::LeftBehind, module, &fields, &next))
 }
 

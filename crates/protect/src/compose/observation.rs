@@ -7,14 +7,14 @@ use std::path::Path;
 use module::Engine;
 use serde::{Deserialize, Serialize};
 
-use super::container::Container;
+use super::container::{Container, items, text};
 use super::engine::Client;
 use super::guard::{Flag, blocked};
 use super::record::{Record, now_unix_s, writer};
 use super::standby::Needs;
 use super::verdict::{Judge, Verdict};
-use super::{Stack, sidecar, storage};
-use crate::{Error, Result};
+use super::{Stack, jobs, sidecar, storage};
+use crate::{Error, Result, databases};
 
 /// Records the containers, and judges them.
 #[derive(Serialize, Deserialize)]
@@ -36,6 +36,8 @@ pub struct StackState {
     pub parts: BTreeSet<String>,
     /// The containers that release 0.4 has started with an earlier image than before a failover.
     pub substitutes: Vec<String>,
+    /// The remedy for a container whose command starts Redis without an append-only file, whatever the running one was told since.
+    pub redis_remedy: Option<String>,
 }
 
 impl ObserveStack {
@@ -53,6 +55,7 @@ impl ObserveStack {
                 ports: Vec::new(),
                 parts: BTreeSet::new(),
                 substitutes: Vec::new(),
+                redis_remedy: None,
             });
         }
         let _lock = guard.lock()?;
@@ -87,6 +90,9 @@ impl ObserveStack {
             .flat_map(Container::ports);
         Ok(StackState {
             verdict: judge.all(&record, &containers),
+            redis_remedy: (containers.iter())
+                .filter_map(|container| redis_remedy(client, container))
+                .reduce(|first, next| format!("{first} && {next}")),
             ports: ports.filter(|it| it.1).map(|it| it.0).collect(),
             parts: entries()
                 .flat_map(|it| it.1.instances.keys().chain(&it.1.image.tagged))
@@ -98,6 +104,24 @@ impl ObserveStack {
                 .collect(),
         })
     }
+}
+
+/// The command that makes the running server write its append-only file, if the container would start without one.
+fn redis_remedy(client: Client, container: &Container) -> Option<String> {
+    let words = items(&container.json["Args"]).map(text);
+    let words = Vec::from_iter([text(&container.json["Path"])].into_iter().chain(words));
+    let program = databases::redis_without_log(&words)
+        .filter(|_| container.is_active() && !container.is_one_off())?;
+    let tool = program.replace("-server", "-cli");
+    Some(client.hint(&[
+        "exec",
+        container.name(),
+        &tool,
+        "config",
+        "set",
+        "appendonly",
+        "yes",
+    ]))
 }
 
 /// A container that has outlived a signal counts as stopped only if another request has preceded its exit.
@@ -166,7 +190,7 @@ pub(crate) fn partition(stack: &Stack) -> Result<(Vec<Container>, Vec<Container>
 pub struct AuditStack(pub Stack);
 
 impl AuditStack {
-    pub(crate) fn run(self, _root: &Path) -> Result<Option<Error>> {
+    pub(crate) fn run(self, root: &Path) -> Result<Option<Error>> {
         let (stack, (own, others)) = (&self.0, partition(&self.0)?);
         let record = Record::load(stack)?.unwrap_or_default();
         let how_to_add = format!(
@@ -180,9 +204,11 @@ impl AuditStack {
         }
         let lost = storage::unprotected(stack, &record, &own)?;
         let lost = lost.or_else(|| storage::moved_project(stack, &own));
-        let neighbours = storage::neighbours(&own, &others);
-        let next = how_to_add + ", or accept this";
-        Ok(lost.or((!neighbours.is_empty()).then(|| Error::new(neighbours.join("; "), next))))
+        let neighbours = storage::neighbours(root, stack, &own, &others);
+        let next = how_to_add + ", after `skcli unprotect` if it has a module; or accept this";
+        let jobs = jobs::left_behind(root, &own, &stack.coverage)?;
+        let apart = (!neighbours.is_empty()).then(|| Error::new(neighbours.join("; "), next));
+        Ok(lost.or(apart).or(jobs::finding(&stack.module, &jobs)))
     }
 }
 

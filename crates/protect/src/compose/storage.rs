@@ -258,22 +258,37 @@ pub(crate) fn layer_data(
     Ok(found)
 }
 
-/// A sentence for each running container of no module that shares a network with the `own` ones.
-pub(crate) fn neighbours(own: &[Container], others: &[Container]) -> Vec<String> {
+/// A sentence for each of the `others` that shares a network with the `own` containers. One of another module counts also while it is
+/// stopped, because it then runs on the other server.
+pub(crate) fn neighbours(
+    root: &Path,
+    stack: &Stack,
+    own: &[Container],
+    others: &[Container],
+) -> Vec<String> {
     let networks = BTreeSet::from_iter(own.iter().flat_map(|it| it.networks().into_keys()));
+    let guarded = Vec::from_iter(super::guard::blocked(root, stack.settings.engine));
     let risk = |other: &Container| {
-        let network = other
-            .networks()
-            .into_keys()
-            .find(|it| networks.contains(it))?;
+        let mut shared = other.networks().into_keys();
+        let network = shared.find(|name| networks.contains(name))?;
+        let but = match guarded
+            .iter()
+            .find(|(project, _)| project == other.project())
+        {
+            Some((_, module)) => {
+                format!("belongs to module {module}, which may run on another server")
+            }
+            None if other.is_active() => "would not follow a failover".to_owned(),
+            None => return None,
+        };
         Some(format!(
-            "the container {} is in the network {network} too, but would not follow a failover",
+            "the container {} is in the network {network} too, but {but}",
             other.name()
         ))
     };
     others
         .iter()
-        .filter(|it| it.is_active() && !it.is_one_off())
+        .filter(|other| !other.is_one_off())
         .filter_map(risk)
         .collect()
 }

@@ -12,7 +12,7 @@ use crate::compose::observation::{ListProjects, partition};
 use crate::compose::record::Record;
 use crate::compose::standby::Needs;
 use crate::compose::storage::{self, Need, Storage};
-use crate::compose::{Stack, guard, sidecar};
+use crate::compose::{Stack, guard, jobs, sidecar};
 use crate::coverage::{Coverage, is_volatile};
 use crate::paths::is_clutter;
 use crate::processes::Process;
@@ -147,6 +147,13 @@ impl Containers {
         self.own.iter().any(|it| groups.contains(it.id()))
     }
 
+    /// The TCP ports that they publish.
+    pub(super) fn ports(&self) -> Vec<u16> {
+        let all = self.own.iter().flat_map(Container::ports);
+        all.filter_map(|(address, is_tcp)| is_tcp.then_some(address.port()))
+            .collect()
+    }
+
     fn directories(&self) -> BTreeSet<&Path> {
         self.own
             .iter()
@@ -267,7 +274,12 @@ impl Containers {
     }
 
     /// Call it last.
-    pub(super) fn finish(self, processes: &[Process], found: &mut Application) -> Result<()> {
+    pub(super) fn finish(
+        self,
+        root: &Path,
+        processes: &[Process],
+        found: &mut Application,
+    ) -> Result<()> {
         storage::require_unshared(
             self.stack.client(),
             &self.others,
@@ -306,9 +318,28 @@ impl Containers {
             ));
         }
         found.risks.extend(
-            storage::neighbours(&self.own, &self.others)
+            storage::neighbours(root, &self.stack, &self.own, &self.others)
                 .into_iter()
                 .map(|it| it + "; name its project with a further --compose"),
+        );
+        let coverage = Coverage {
+            replicated: found.replicated.keys().cloned().collect(),
+            matching: module::Matching {
+                ignored: found
+                    .matching
+                    .ignored
+                    .iter()
+                    .chain(found.replicated.keys())
+                    .cloned()
+                    .collect(),
+                ..found.matching.clone()
+            },
+        };
+        let mut left = jobs::left_behind(root, &self.own, &coverage)?;
+        left.retain(|job| !found.guarded.contains(&job.name));
+        let finding = jobs::finding(&self.stack.module, &left);
+        found.risks.extend(
+            finding.map(|finding| format!("{}; afterwards, run: {}", finding.why, finding.next)),
         );
         let unchecked = Vec::from_iter(
             active()

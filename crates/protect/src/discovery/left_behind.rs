@@ -9,8 +9,9 @@ use module::Matching;
 
 use super::units::NEEDS;
 use super::{SHARED_USERS, paths_in};
+use crate::connections::Partners;
 use crate::packages::Manager;
-use crate::systemd::{Systemd, Unit};
+use crate::systemd::{Systemd, Unit, is_among};
 use crate::{Result, guard, processes, tree};
 
 const CRON_DIRECTORIES: [&str; 6] = [
@@ -22,14 +23,73 @@ const CRON_DIRECTORIES: [&str; 6] = [
     "/var/spool/cron/crontabs",
 ];
 
-/// A sentence for each running service outside all modules that `units` depend on, or the reverse. With `counts_order`, `After=` is a
+/// A service outside the module that works with the application.
+pub(crate) struct Service {
+    pub(crate) unit: String,
+    /// How they work together.
+    why: String,
+    /// The other module that has it.
+    pub(crate) module: Option<String>,
+}
+
+impl Service {
+    pub(crate) fn sentence(&self) -> String {
+        let Service { unit, why, .. } = self;
+        match &self.module {
+            Some(module) => format!(
+                "{why}, but {unit} belongs to module {module}, which may run on another server"
+            ),
+            None => format!("{why}, but {unit} would not follow a failover"),
+        }
+    }
+
+    /// For the plan of `protect`.
+    pub(crate) fn risk(&self) -> String {
+        let advice = match &self.module {
+            Some(_) => "let the client connect to the virtual IP",
+            None => "name it too if it is part of the application",
+        };
+        format!("{}; {advice}", self.sentence())
+    }
+}
+
+/// The `partners` that are still in use. The job of a timer is none, because it runs on each server by itself.
+pub(crate) fn connected(
+    root: &Path,
+    units: &[String],
+    partners: &Partners,
+) -> Result<Vec<Service>> {
+    let mut names = Vec::from_iter(partners.keys());
+    names.retain(|name| !is_among(name, units));
+    let (blocked, mut found) = (guard::blocked(root), Vec::new());
+    for other in Systemd::of(root).show(&names)? {
+        let module = blocked
+            .iter()
+            .find(|(_, units)| is_among(other.id(), units));
+        let is_used = module.is_some() || other.is_active() || other.is_enabled();
+        if let Some(why) = partners.get(other.id())
+            && is_used
+            && other.get("Type") != "oneshot"
+            && other.get("Transient") != "yes"
+        {
+            found.push(Service {
+                unit: other.id().to_owned(),
+                why: why.clone(),
+                module: module.map(|(module, _)| module.clone()),
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// The running services outside all modules that `units` depend on in systemd, or the reverse. With `counts_order`, `After=` is a
 /// dependency too. That suits a plan but no alert, because mail and monitoring services are ordered after every database.
-pub(crate) fn services(
+pub(crate) fn declared(
     root: &Path,
     units: &[String],
     matching: &Matching,
     counts_order: bool,
-) -> Result<Vec<String>> {
+) -> Result<Vec<Service>> {
     let systemd = Systemd::of(root);
     let own = systemd.show(units)?;
     let needs = |unit: &Unit, other: &Unit| {
@@ -55,16 +115,42 @@ pub(crate) fn services(
         if is_pulled_in && is_runtime_helper(other, &own, matching, &processes) {
             return None;
         }
-        Some(format!(
-            "{} depends on {}, but {} would not follow a failover; name it too if it is part of the application",
-            pair.0.id(),
-            pair.1.id(),
-            other.id()
-        ))
+        let required = pair.0.list(&NEEDS[..3]);
+        let is_required = pair
+            .1
+            .list(&["Names", "PartOf"])
+            .iter()
+            .any(|name| required.contains(name));
+        let (first, second) = (pair.0.id(), pair.1.id());
+        Some(Service {
+            unit: other.id().to_owned(),
+            why: match is_required {
+                true => format!("{first} depends on {second}"),
+                false => format!("{first} may use {second}, because it starts after it"),
+            },
+            module: None,
+        })
     };
-    Ok(Vec::from_iter(BTreeSet::from_iter(
-        others.iter().filter_map(risk),
-    )))
+    Ok(others.iter().filter_map(risk).collect())
+}
+
+/// Each service once. A connection is the better evidence.
+pub(crate) fn merged(mut connected: Vec<Service>, declared: Vec<Service>) -> Vec<Service> {
+    connected.extend(declared);
+    connected.sort_by(|one, other| one.unit.cmp(&other.unit));
+    connected.dedup_by(|later, earlier| later.unit == earlier.unit);
+    connected
+}
+
+/// The files with jobs of cron, without the leftovers of editors and updates.
+pub(crate) fn cron_files() -> impl Iterator<Item = PathBuf> {
+    let files = CRON_DIRECTORIES
+        .iter()
+        .flat_map(|directory| tree::children(Path::new(directory)));
+    files.chain(["/etc/crontab".into()]).filter(|file| {
+        let name = tree::name(file);
+        !name.ends_with('~') && !name.contains(".dpkg-") && !name.contains(".rpm")
+    })
 }
 
 /// Whether `unit` has neither settings nor data, and comes with a runtime of the `own` units, which the standby must have. Each server then runs its own, which
@@ -121,7 +207,6 @@ pub(crate) fn cron_jobs(
             fs::read_to_string(path).unwrap_or_default(),
             tree::name(path),
         );
-        let is_leftover = name.ends_with('~') || name.contains(".dpkg-") || name.contains(".rpm");
         let is_of_user = path.starts_with("/var/spool") && users.contains(name);
         let is_script = text.starts_with("#!");
         let follows = |job: &str| {
@@ -132,13 +217,9 @@ pub(crate) fn cron_jobs(
             .lines()
             .map(str::trim)
             .filter(|it| !it.starts_with('#') && it.contains([' ', '\t']) && !follows(it));
-        !is_leftover && jobs.any(|job| is_of_user || concerns_job(job, &users, directories))
+        jobs.any(|job| is_of_user || concerns_job(job, &users, directories))
     };
-    let files = CRON_DIRECTORIES
-        .iter()
-        .flat_map(|it| tree::children(Path::new(it)))
-        .chain(["/etc/crontab".into()]);
-    let mut files = Vec::from_iter(files.filter(concerns));
+    let mut files = Vec::from_iter(cron_files().filter(concerns));
     // The standby has the same package, so its job runs wherever the data is writable.
     if !files.is_empty()
         && let Ok(manifest) = Manager::detect().settings()

@@ -17,7 +17,7 @@ const OF_SERVICES: [&str; 8] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Duty {
+pub(crate) enum Duty {
     Filter,
     Nat,
 }
@@ -35,7 +35,7 @@ impl Duty {
 }
 
 /// A program that is not installed has made no rules.
-pub(super) fn duties() -> Result<BTreeSet<Duty>> {
+pub(crate) fn duties() -> Result<BTreeSet<Duty>> {
     duties_by([
         Program::new("iptables-save", &[]),
         Program::new("nft", &["--terse", "list", "ruleset"]),

@@ -9,6 +9,7 @@ mod copying;
 mod coverage;
 mod farm_matching;
 pub(in crate::services) mod following;
+pub(in crate::services) mod host_settings;
 pub(in crate::services) mod logins;
 mod matching;
 mod proposal;
@@ -177,6 +178,15 @@ pub(super) fn module_request(module: &str, author: &str, server: &str) -> Module
         server: server.to_owned(),
         ..ModuleRequest::default()
     }
+}
+
+/// Those of all modules.
+pub(in crate::services) fn virtual_ips(member: &crate::member::Member) -> Vec<std::net::IpAddr> {
+    member
+        .state()
+        .outlines()
+        .flat_map(|module| module.addresses)
+        .collect()
 }
 
 /// The first `limit` items, and the number of the others.

@@ -16,6 +16,7 @@ mod reports;
 mod second_year;
 mod services;
 mod sites;
+mod surroundings;
 mod systems;
 mod triggers;
 mod upgrade;

@@ -34,6 +34,10 @@ pub(crate) struct Protect {
     pub(crate) logins: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_name: Option<bool>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) test: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) expect: String,
     /// Where the paths above lead on this machine.
     #[serde(skip)]
     pub(crate) targets: std::collections::BTreeMap<String, PathBuf>,

@@ -88,7 +88,7 @@ fn the_schema_has_the_keys_of_the_reader() {
             "options": {"s1": "f"}, "router": "r", "accept_split_brain": true},
         "modules": [{"name": "m", "template": "t", "set": {"A": 1, "B": "b"}, "package": "p", "servers": ["s1"], "start": false, "drill": "d",
             "protect": {"units": ["u"], "vm": "v", "whole_server": true, "compose": ["c"], "address": "a", "farm": true, "directories": ["d"], "files": ["f"], "local": ["l"], "without": ["w"],
-                "no_data": true, "logins": true, "host_name": false},
+                "no_data": true, "logins": true, "host_name": false, "test": "t", "expect": "e"},
             "backup": {"schedule": "s", "command": ["c"], "timeout_s": 1, "pause_replication": true}}],
         "users": [{"name": "u", "role": "r", "modules": ["m"], "password_file": "p"}],
         "channels": [{"name": "c", "kind": "k", "to": "t", "to_file": "t", "least": "l", "language": "l", "modules": ["m"], "format": "f", "server": "s", "security": "s",

@@ -370,7 +370,7 @@ fn mistakes_in_checkers() {
     check(&[
         (
             one("<tpc/>"),
-            "line 3, column 1: unknown element <tpc> within <check>; allowed: tcp, ping, intf, ip, custom, module, splitbrain; did you mean \"tcp\"?",
+            "line 3, column 1: unknown element <tpc> within <check>; allowed: tcp, ping, intf, ip, custom, module, splitbrain, test; did you mean \"tcp\"?",
         ),
         (
             one("<tcp/>"),
@@ -499,7 +499,7 @@ fn mistakes_in_failover() {
         ),
         (
             rule("pong.gw == down"),
-            "line 4, column 10: unknown class of resources \"pong\"; allowed: tcp, ping, intf, ip, custom, module, splitbrain, proc, connections, mount, heartbeat, rfs, state, usersetting; did you mean \"ping\"?",
+            "line 4, column 10: unknown class of resources \"pong\"; allowed: tcp, ping, intf, ip, custom, module, splitbrain, proc, test, connections, mount, heartbeat, rfs, state, usersetting; did you mean \"ping\"?",
         ),
         (
             rule("ping.gw == down && remote.heartbeat.defalt == down"),

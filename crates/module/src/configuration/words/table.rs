@@ -413,6 +413,16 @@ const TABLE: &[(&str, Answer, &[Attribute])] = &[
         &[("addr", "10.0.0.7", Works), ("interval", "20s", Works)],
     ),
     (
+        "service/check/test",
+        Works,
+        &[
+            ("with", "http://10.0.0.9/login", Works),
+            ("expect", "Welcome", Works),
+            ("interval", "60s", Works),
+            ("timeout", "30s", Works),
+        ],
+    ),
+    (
         "service/check/custom",
         Works,
         &[

@@ -32,6 +32,7 @@ const BASE: &str = r#"<safe>
     <ip ident="a"><to addr="10.0.0.9"/></ip>
     <module name="a"><to addr="a"/></module>
     <splitbrain ident="a" arg="a"/>
+    <test with="a"/>
   </check>
   <failover>a: if (custom.any == down) then stop();</failover>
 </service>

@@ -39,7 +39,8 @@ fn endpoints(checkers: &[Checker], addresses: &[IpAddr]) -> Vec<SocketAddr> {
     found
 }
 
-/// A checker counts if it probes a virtual IP, or if its failure has consequences for the application. Others may be only informative.
+/// The operator's test counts, and so does a checker that probes a virtual IP or whose failure has consequences for the application. Others
+/// may be only informative. A port confirms only one service, whereas a test or a program speaks for all.
 pub fn evaluate(
     configuration: &Configuration,
     checkers: &[Checker],
@@ -59,22 +60,27 @@ pub fn evaluate(
         })
     };
     let counts = |checker: &&Checker| {
-        matches!(checker.when, When::Prim | When::Both)
-            && matches!(
-                checker.probe,
-                Probe::Tcp { .. } | Probe::Process(_) | Probe::Unit { .. } | Probe::Custom { .. }
-            )
-            && (!endpoints(std::slice::from_ref(checker), &addresses).is_empty()
-                || has_consequences(checker))
+        matches!(checker.probe, Probe::Test(_))
+            || matches!(checker.when, When::Prim | When::Both)
+                && matches!(
+                    checker.probe,
+                    Probe::Tcp { .. }
+                        | Probe::Process(_)
+                        | Probe::Unit { .. }
+                        | Probe::Custom { .. }
+                )
+                && (!endpoints(std::slice::from_ref(checker), &addresses).is_empty()
+                    || has_consequences(checker))
     };
     let results = checkers.iter().filter(counts).filter_map(|checker| {
         let resource = resources.get(&checker.resource)?;
         let proves = checker.has_protocol() || matches!(checker.probe, Probe::Custom { .. });
+        let is_of_port = matches!(checker.probe, Probe::Tcp { .. });
         let (rank, outcome) = match resource.state {
-            ResourceState::Down => (3, Failed),
-            _ if resource.is_overdue() => (2, Unknown),
-            ResourceState::Init if checker.has_protocol() => (1, Pending),
-            ResourceState::Up if proves => (0, Confirmed),
+            ResourceState::Down => (4, Failed),
+            _ if resource.is_overdue() => (3, Unknown),
+            ResourceState::Init if checker.has_protocol() => (2, Pending),
+            ResourceState::Up if proves => (u8::from(!is_of_port), Confirmed),
             ResourceState::Up | ResourceState::Init | ResourceState::Unknown => return None,
         };
         let detail = match resource.detail.as_str() {
@@ -84,7 +90,14 @@ pub fn evaluate(
         };
         Some((rank, outcome.with(detail)))
     });
-    match results.max_by_key(|(rank, _)| *rank) {
+    let results = Vec::from_iter(results);
+    let units = configuration.units.names.iter();
+    let services = units.filter(|name| name.ends_with(".service")).count();
+    let probed = results.len();
+    match results.into_iter().max_by_key(|(rank, _)| *rank) {
+        Some((0, _)) if probed < services => NotChecked.with(format!(
+            "a probe confirms only {probed} of its {services} services; add a test with `skcli module add --test`"
+        )),
         Some((_, result)) => result,
         None if checkers.iter().any(Checker::is_optional) => NotChecked
             .with("the port of the probe for hangs is closed; if it has moved, change it in <tcp>"),
@@ -103,6 +116,7 @@ mod tests {
         let probe = r#"<tcp ident="a" protocol="http"><to addr="10.0.0.9" port="1"/></tcp>"#;
         let informative = r#"<custom ident="a" exec="a"/>"#;
         let gateway = r#"<ping ident="a"><to addr="10.0.0.1"/></ping>"#;
+        let test = r#"<test with="true"/>"#;
         for (checker, state, expected) in [
             (probe, Up, Confirmed),
             (probe, Init, Pending),
@@ -112,6 +126,9 @@ mod tests {
             (port, Down, Failed),
             (informative, Down, NotChecked),
             (gateway, Down, NotChecked),
+            (test, Up, Confirmed),
+            (test, Init, Pending),
+            (test, Down, Failed),
         ] {
             let text = format!(
                 r#"<safe><service mode="light"><user/><check>{checker}</check></service></safe>"#
@@ -122,6 +139,31 @@ mod tests {
             resources.show(&checkers[0].resource, state, "");
             let result = evaluate(&configuration, checkers, &resources.snapshot());
             assert_eq!(result.outcome(), expected, "{checker} {state}");
+        }
+    }
+
+    #[test]
+    fn regression_the_port_of_a_database_does_not_confirm_the_application_before_it() {
+        let database = r#"<tcp ident="a" protocol="mysql"><to addr="127.0.0.1" port="1"/></tcp>"#;
+        for (further, expected) in [
+            ("", NotChecked),
+            (
+                r#"<tcp ident="b" protocol="http"><to addr="127.0.0.1" port="2"/></tcp>"#,
+                Confirmed,
+            ),
+            (r#"<test with="true"/>"#, Confirmed),
+        ] {
+            let text = format!(
+                r#"<safe><service mode="mirror"><systemd><unit name="db"/><unit name="shop"/><unit name="a.timer"/></systemd>
+                <check>{database}{further}</check></service></safe>"#
+            );
+            let configuration = Configuration::parse(&text).unwrap().0;
+            let checkers = &configuration.watching.checkers;
+            let names = || checkers.iter().map(|checker| checker.resource.clone());
+            let resources = checkers::Resources::new(names());
+            names().for_each(|name| resources.show(&name, Up, ""));
+            let result = evaluate(&configuration, checkers, &resources.snapshot());
+            assert_eq!(result.outcome(), expected, "{further}");
         }
     }
 }

@@ -1,13 +1,15 @@
 //! `skcli module add`. It prepares the standby as `protect` does, and then is an ordinary change of the configuration.
 
-use std::collections::BTreeMap;
+mod extension;
+mod units;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::plan::{Line, Plan};
-use api::v1::{AddPathsRequest, ChangeReply, ConfigureRequest};
-use module::{CONFIGURATION, Configuration, Matching, Package};
-use protect::application::{Application, elements};
+use api::plan::{Kind, Line, Plan};
+use api::v1::{AddPathsRequest, ChangeReply, ConfigureRequest, ModuleRequest};
+use module::{Configuration, Matching, Package, Test};
+use protect::application::Application;
 use protect::coverage::Coverage;
 use protect::discovery::{Discover, Measure};
 use protect::files::Choice;
@@ -15,13 +17,16 @@ use protect::inventory::Inspect;
 use protect::logins::Occasion;
 use protect::standby::CheckStandby;
 
+use self::extension::extended;
 use super::adjustment::{Adjustment, Numbers};
-use super::logins;
 use super::matching::{primary_and_standby, require_numbers};
 use super::mirrors::to_create;
-use super::proposal::{WHAT, absolute};
+use super::proposal::{WHAT, absolute, test_of};
+use super::{logins, module_request};
 use crate::core::cluster::farm_source::FarmSource;
 use crate::daemon::Daemon;
+use crate::member::Member;
+use crate::services::module::control::restart::restart;
 use crate::services::module::setup::config::{self, Missing};
 use crate::services::rpc::lookup::{newest_mirror, newest_outline, require_member};
 use crate::services::rpc::refusal::{Refusal, chain};
@@ -29,6 +34,8 @@ use crate::services::rpc::task;
 use consensus::state::{Outline, ServerId};
 use protect::system::System;
 use protect::system::runtime::CheckAddedDirectories;
+
+const RESTART_WAIT_S: u64 = 400;
 
 pub(super) async fn add(
     daemon: Arc<Daemon>,
@@ -41,31 +48,31 @@ pub(super) async fn add(
     }
     let (state, record) = newest_mirror(&member, WHAT, module).await?;
     let old = config::read_package(&member, WHAT, &record.package).await?;
-    let [directories, files, local] = new_paths(&request, old.configuration())?;
-    let adds_logins = request.logins && !old.configuration().matching.has_logins;
-    if directories.is_empty() && files.is_empty() && local.is_empty() && !adds_logins {
+    let known = old.configuration();
+    let mut named = new_parts(&request, known)?;
+    let test = new_test(&request, known)?;
+    let mut adds_logins = request.logins && !known.matching.has_logins;
+    if is_empty(&named) && !adds_logins && test.is_none() {
         return Ok(ChangeReply::new(
             [format!("nothing to do: {module} already has that")],
             record.epoch.0,
         ));
     }
     let servers @ [primary, standby] = primary_and_standby(&state, &record, WHAT)?;
-    if let Some(system) = System::of(module, old.configuration()) {
-        let check = CheckAddedDirectories(system, directories.clone());
+    if let Some(system) = System::of(module, known) {
+        let check = CheckAddedDirectories(system, named.directories.clone());
         task::run(&member, primary, WHAT, check).await?;
     }
-    let found = task::run(
-        &member,
-        primary,
-        WHAT,
-        Measure(Discover {
-            directories,
-            files,
-            ..Discover::default()
-        }),
-    )
-    .await?;
-    let bytes = extended(&old, &found, &local, adds_logins)?;
+    let mut found = match named.units.is_empty() {
+        true => measure(&member, primary, named).await?,
+        false => {
+            named.has_logins = adds_logins.then_some(true);
+            Box::pin(units::discover(&member, primary, known, named)).await?
+        }
+    };
+    found.matching.has_logins |= adds_logins;
+    adds_logins = found.matching.has_logins;
+    let bytes = extended(&member, &record.outline(), &old, &found, test).await?;
     let new = Package::read(&bytes)
         .map_err(|it| Refusal::invalid(WHAT, chain(it)).next("skcli module add --help"))?;
     let configure = |dry_run| {
@@ -81,24 +88,24 @@ pub(super) async fn add(
     };
     let mut reply = configure(true).await?;
     let mut lines = Plan::default();
-    let line: fn(String) -> Line = if request.dry_run {
-        Line::step
-    } else {
-        Line::info
-    };
-    if !found.replicated.is_empty() || !found.compared.is_empty() {
-        let matching = Coverage::of(new.configuration()).matching;
+    let line = line_of(&request);
+    let matching = Coverage::of(new.configuration()).matching;
+    if !found.compared.is_empty() {
         // Fails if the module would have too many files to compare.
-        task::run(
-            &member,
-            primary,
-            WHAT,
-            Inspect {
-                matching: matching.clone(),
-                ..Inspect::default()
-            },
-        )
-        .await?;
+        let all = Inspect {
+            matching: matching.clone(),
+            ..Inspect::default()
+        };
+        task::run(&member, primary, WHAT, all).await?;
+    }
+    if !found.units.is_empty() {
+        let new = new.configuration();
+        let preparation = units::Preparation::plan(&member, servers, &request, new, &found).await?;
+        lines = preparation.lines(&request, new, &found);
+        if !request.dry_run {
+            preparation.apply(&member, module, new, &found).await?;
+        }
+    } else if !found.replicated.is_empty() || !found.compared.is_empty() {
         let wanted = Inspect {
             matching: Matching {
                 files: found.compared.keys().cloned().collect(),
@@ -121,8 +128,7 @@ pub(super) async fn add(
         };
         let mut adjustment =
             Adjustment::plan(&member, WHAT, servers, wanted, Numbers::OfOwners).await?;
-        // The records of the module's other files and volumes must stay as they are.
-        adjustment.choose(&Choice::Paths(["/".into()].into()));
+        adjustment.choose(&only_named());
         require_numbers(&adjustment)?;
         let own_data = task::run(&member, standby, WHAT, CheckStandby(found.clone())).await?;
         lines.extend(own_data.iter().map(|it| Line::risk(format!("{} has files in {} too, which are saved and replaced; if the application wrote them before a failover, see: skcli module diverged {module}", adjustment.target.name, it.path.display()))));
@@ -133,7 +139,8 @@ pub(super) async fn add(
         }
         lines.extend(steps.into_iter().map(line));
     }
-    if !found.replicated.is_empty() && new.configuration().rfs.tuning.queues_changes {
+    let is_queued = new.configuration().rfs.tuning.queues_changes;
+    if !found.replicated.is_empty() && is_queued && !found.is_write_behind {
         lines.push(Line::risk("with cache=\"writebehind\", a failover loses the last changes that the application has not synced"));
     }
     if adds_logins {
@@ -149,7 +156,87 @@ pub(super) async fn add(
     if !request.dry_run {
         reply = configure(false).await.map_err(|it| it.after(&lines))?;
     }
-    Ok(reply.followed_by(lines))
+    if found.units.is_empty() {
+        return Ok(reply.followed_by(lines));
+    }
+    // New directories have restarted it already. The advice is to restart it.
+    let change = reply.into_plan().into_iter();
+    lines.extend(change.filter(|line| {
+        line.is_risk() && !found.replicated.is_empty()
+            || [Kind::Step, Kind::Info, Kind::Notice].contains(&line.kind())
+    }));
+    if !request.dry_run && found.replicated.is_empty() && record.primary.is_some() {
+        let order = ModuleRequest {
+            wait_s: RESTART_WAIT_S,
+            ..module_request(module, &request.author, "")
+        };
+        let restarted = restart(&daemon, order).await;
+        lines.extend(
+            restarted
+                .map_err(|refusal| refusal.after(&lines))?
+                .into_plan(),
+        );
+    }
+    Ok(ChangeReply::new(lines, record.epoch.0))
+}
+
+fn line_of(request: &AddPathsRequest) -> fn(String) -> Line {
+    if request.dry_run {
+        Line::step
+    } else {
+        Line::info
+    }
+}
+
+/// The records of the module's other files and volumes must stay as they are.
+fn only_named() -> Choice {
+    Choice::Paths(["/".into()].into())
+}
+
+fn is_empty(named: &Discover) -> bool {
+    named.units.is_empty()
+        && named.directories.is_empty()
+        && named.files.is_empty()
+        && named.local.is_empty()
+}
+
+async fn measure(
+    member: &Member,
+    server: ServerId,
+    mut named: Discover,
+) -> Result<Application, Refusal> {
+    // These need not exist.
+    let local = std::mem::take(&mut named.local);
+    let mut found = task::run(member, server, WHAT, Measure(named)).await?;
+    found.matching.files.extend(found.compared.keys().cloned());
+    found.matching.ignored = local.into_iter().collect();
+    Ok(found)
+}
+
+/// `None` if the test stays as it is.
+fn new_test(
+    request: &AddPathsRequest,
+    old: &Configuration,
+) -> Result<Option<Option<Test>>, Refusal> {
+    let test = test_of(&request.test, &request.expect)?;
+    if old.is_whole_server() && test.as_ref().is_some_and(|test| test.url().is_some()) {
+        let inside = module::shell_words(&[
+            "skcli",
+            "module",
+            "exec",
+            &request.module,
+            "--",
+            "curl",
+            "-fsS",
+            &request.test,
+        ]);
+        let option = module::shell_words(&["--test", &inside]);
+        return Err(
+            Refusal::invalid(WHAT, "a host cannot connect to the system that it runs")
+                .next(format!("repeat the command with {option}")),
+        );
+    }
+    Ok((!request.test.is_empty() && test.as_ref() != old.test()).then_some(test))
 }
 
 /// The source then copies the new paths by itself.
@@ -160,34 +247,34 @@ async fn add_to_farm(
     request: &AddPathsRequest,
 ) -> Result<ChangeReply, Refusal> {
     let (member, module) = (require_member(daemon, WHAT)?, &record.name);
-    if request.logins {
-        return Err(Refusal::invalid(WHAT, "logins follow only in a mirror")
-            .next("repeat the command without --logins"));
+    if request.logins || !request.units.is_empty() {
+        return Err(
+            Refusal::invalid(WHAT, "only a mirror takes --logins and --unit")
+                .next(format!("skcli module config {module} --export DIRECTORY")),
+        );
     }
     let old = config::read_package(&member, WHAT, &record.package).await?;
-    let [mut directories, files, local] = new_paths(request, old.configuration())?;
-    directories.retain(|path| {
+    let mut named = new_parts(request, old.configuration())?;
+    let test = new_test(request, old.configuration())?;
+    named.directories.retain(|path| {
         !old.configuration()
             .matching
             .content
             .iter()
             .any(|it| path.starts_with(it))
     });
-    if directories.is_empty() && files.is_empty() && local.is_empty() {
+    if is_empty(&named) && test.is_none() {
         return Ok(ChangeReply::new(
             [format!("nothing to do: {module} already has that")],
             record.epoch.0,
         ));
     }
-    let named = Discover {
-        directories,
-        files,
-        ..Discover::default()
-    };
-    let found = task::run(&member, source, WHAT, Measure(named)).await?;
+    let mut found = measure(&member, source, named).await?;
+    found.is_farm = true;
+    found.keep_content();
     let change = ConfigureRequest {
         module: module.to_string(),
-        package: extended(&old, &found, &local, false)?.into(),
+        package: extended(&member, record, &old, &found, test).await?.into(),
         version: 0,
         dry_run: request.dry_run,
         author: request.author.clone(),
@@ -202,11 +289,15 @@ async fn add_to_farm(
     Ok(reply.followed_by(has_files.then_some(follows)))
 }
 
-/// The paths of `--dir`, `--file` and `--local` that the module does not have yet.
-fn new_paths(request: &AddPathsRequest, old: &Configuration) -> Result<[Vec<PathBuf>; 3], Refusal> {
+/// The units and paths of the options that the module does not have yet.
+fn new_parts(request: &AddPathsRequest, old: &Configuration) -> Result<Discover, Refusal> {
     let lists = absolute([&request.directories, &request.files, &request.local])?;
-    if lists.iter().all(Vec::is_empty) && !request.logins {
-        return Err(Refusal::invalid(WHAT, "no path is named")
+    if lists.iter().all(Vec::is_empty)
+        && !request.logins
+        && request.units.is_empty()
+        && request.test.is_empty()
+    {
+        return Err(Refusal::invalid(WHAT, "no unit, path or test is named")
             .next(format!("skcli module coverage {}", request.module)));
     }
     let [mut directories, mut files, mut local] = lists;
@@ -245,55 +336,17 @@ fn new_paths(request: &AddPathsRequest, old: &Configuration) -> Result<[Vec<Path
     files.retain(|path| {
         !is_replicated(path) && !old.matching.files.iter().any(|it| path.starts_with(it))
     });
-    Ok([directories, files, local])
-}
-
-fn extended(
-    old: &Package,
-    found: &Application,
-    local: &[PathBuf],
-    adds_logins: bool,
-) -> Result<Vec<u8>, Refusal> {
-    let mut files = BTreeMap::from_iter(old.files());
-    let mut text = files
-        .get(CONFIGURATION)
-        .and_then(|it| module::text_of(it))
-        .unwrap_or_default()
-        .into_owned();
-    // `protect` has chosen this mode because all data was in a database.
-    if !found.replicated.is_empty() && old.configuration().matching.follows {
-        text = text.replace(r#"<rfs cache="writebehind""#, "<rfs");
-    }
-    let (section, element) = match old.configuration().mode {
-        module::Mode::Farm => ("match", "content path"),
-        module::Mode::Mirror | module::Mode::Light => ("rfs", "replicated dir"),
+    // A name without a suffix stands for its instances too.
+    let has_unit = |typed: &String| match module::unit_name(typed).as_ref() == Some(typed) {
+        true => old.units.names.contains(typed),
+        false => old.units.has(typed),
     };
-    for (section, added) in [
-        (
-            section,
-            elements(element, found.replicated.keys().map(|it| it.display())),
-        ),
-        (
-            "match",
-            elements("file path", found.compared.keys().map(|it| it.display())),
-        ),
-        (
-            "match",
-            elements("ignore path", local.iter().map(|it| it.display())),
-        ),
-        (
-            "match",
-            Vec::from_iter(adds_logins.then(|| "<logins/>".to_owned())),
-        ),
-    ] {
-        for element in added {
-            text = module::append(&text, section, &element).ok_or_else(|| {
-                Refusal::failed(WHAT, "the configuration has no <service> with content")
-            })?;
-        }
-    }
-    let text = module::define_literals(text);
-    let text = module::declared_as_utf8(&text);
-    files.insert(CONFIGURATION, text.as_bytes());
-    Package::pack_files(&files).map_err(|it| Refusal::failed(WHAT, chain(it)))
+    Ok(Discover {
+        module: request.module.clone(),
+        units: Vec::from_iter(request.units.iter().filter(|unit| !has_unit(unit)).cloned()),
+        directories,
+        files,
+        local,
+        ..Discover::default()
+    })
 }

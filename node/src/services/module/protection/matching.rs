@@ -9,13 +9,14 @@ use consensus::state::{ClusterState, MirrorRecord, ServerId};
 use protect::accounts::Names;
 use protect::fallback::EndReversal;
 use protect::files::{Choice, Held};
+use protect::host_settings::FindHostSettings;
 use protect::inventory::Inspect;
 use protect::logins::{LoginPlan, Occasion};
 use protect::standby::Adjust;
 
 use super::adjustment::{Adjustment, Numbers};
 use super::copying::{chosen_paths, paths};
-use super::{joined, logins};
+use super::{host_settings, joined, logins};
 use crate::core::cluster::maintenance::JsonDocument as _;
 use crate::core::cluster::owners::{Owners, Verdict, accounts_of};
 use crate::core::cluster::replacement::{is_unmatched, joined_late};
@@ -45,6 +46,13 @@ pub(super) async fn run(
 ) -> Result<ChangeReply, Refusal> {
     let (member, module) = (require_member(&daemon, WHAT)?, &request.module);
     let (state, outline) = newest_outline(&member, WHAT, module).await?;
+    if request.host && (!request.files.is_empty() || state.farm(&outline.name).is_some()) {
+        return Err(Refusal::invalid(
+            WHAT,
+            "--host-settings is only for a mirror, and takes no --file",
+        )
+        .next("skcli module match --help"));
+    }
     if state.farm(&outline.name).is_some() {
         let cluster = super::site::Cluster::new(&daemon, &member, &outline.name, &request.author);
         return Box::pin(cluster.match_farm(&outline, &request)).await;
@@ -53,6 +61,18 @@ pub(super) async fn run(
     let primary = record.primary.or_else(|| last_primary(&state, &record));
     let servers @ [source, target] = direction(&state, &record, primary, &request.from)?;
     let package = config::read_package(&member, WHAT, &record.package).await?;
+    if request.host {
+        let wanted = FindHostSettings {
+            module: module.clone(),
+            units: package.configuration().units.names.clone(),
+            accounts: package.configuration().matching.accounts.clone(),
+        };
+        let lines = host_settings::copy(&member, servers, wanted, &request).await?;
+        if !request.dry_run {
+            renewed_everywhere(&member).await;
+        }
+        return Ok(ChangeReply::new(lines, record.epoch.0));
+    }
     let surveys = renewed_everywhere(&member).await;
     let survey = |server: ServerId| {
         surveys

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use api::plan::{Line, Plan};
 use api::v1::{InstallRequest, ProtectRequest};
 use consensus::state::{MemberKind, ServerId};
-use module::{Configuration, Package};
+use module::{Configuration, Package, Test};
 use operations::Preparation;
 use protect::application::{Application, Reach};
 use protect::discovery::{Discover, ListUnits};
@@ -138,7 +138,10 @@ pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &st
         ),
         ("virtual IP", joined(address)),
         ("ports", joined(open)),
-        ("probes", joined(probes)),
+        (
+            "probes",
+            joined(probes.chain(found.test.iter().map(|_| "your test".to_owned()))),
+        ),
     ];
     lines.extend(
         lists
@@ -186,11 +189,26 @@ pub(super) async fn discover(
         ..Activity::default()
     });
     (request.written, request.opened) = (&activity.written | &activity.fresh, activity.opened);
+    (request.renames, request.connections) = (activity.renames, activity.connections);
+    request.virtual_ips = super::virtual_ips(member);
     let mut application = task::run(member, member.id(), WHAT, request).await?;
     application.risks.extend(activity.unwatched.map(|why| {
         format!("files that the application writes elsewhere may go unnoticed, because {why}")
     }));
     Ok(application)
+}
+
+/// The options `--test` and `--expect`.
+pub(super) fn test_of(with: &str, expected: &str) -> Result<Option<Test>, Refusal> {
+    match with.trim() {
+        "" | "none" if expected.is_empty() => Ok(None),
+        "" | "none" => Err(Refusal::invalid(WHAT, "--expect needs a test")
+            .next("repeat the command with --test URL")),
+        with => Ok(Some(Test {
+            with: with.to_owned(),
+            expected: expected.to_owned(),
+        })),
+    }
 }
 
 /// The paths of `--dir`, `--file` and `--local`.

@@ -49,6 +49,14 @@ pub(super) async fn protect(
     else {
         return Err(Refusal::invalid(WHAT, "no unit is named").next("skcli protect"));
     };
+    if (request.whole_server || request.farm || guest.is_some())
+        && !(request.test.is_empty() && request.expect.is_empty())
+    {
+        let why = "--test is only for the mirror of units or containers";
+        return Err(Refusal::invalid(WHAT, why).next(
+            "repeat the command without it, and then: skcli module add MODULE --test COMMAND",
+        ));
+    }
     if request.module.is_empty() {
         request.module = first.replace(
             |sign: char| !sign.is_ascii_alphanumeric() && sign != '_',

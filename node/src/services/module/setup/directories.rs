@@ -48,6 +48,8 @@ pub(super) struct DirectoryChange {
     removed: Vec<String>,
     /// The paths of the new configuration at which other file systems may be mounted.
     local_paths: Vec<String>,
+    /// The units of the new configuration.
+    units: Vec<String>,
 }
 
 impl DirectoryChange {
@@ -69,6 +71,7 @@ impl DirectoryChange {
             added: without(new, &record.directories),
             removed: without(&record.directories, new),
             local_paths: [&request_of(configuration).local_paths, new].concat(),
+            units: configuration.units.names.clone(),
         };
         let name = &record.name;
         for (added, removed) in change
@@ -275,6 +278,7 @@ impl DirectoryChange {
     fn preparation(&self, is_dry_run: bool) -> ControlRequest {
         ControlRequest {
             directories: self.added.clone(),
+            units: self.units.clone(),
             ..numbered(
                 Verb::AddDirectories,
                 self.record.name.as_str(),
@@ -524,7 +528,17 @@ pub(crate) async fn here(
     });
     let mut risks = Vec::new();
     for (directory, bypass) in users.await?.into_iter().flatten() {
+        // A socket or timer starts the service of its name.
+        let is_of_module = |unit: &String| {
+            let mut own = request
+                .units
+                .iter()
+                .map(|own| Path::new(own).with_extension("service"));
+            own.any(|own| own == Path::new(unit))
+        };
         let (user, remedy, is_login) = match bypass {
+            // The module stops its units before it mounts a directory.
+            Bypass::Process(holder) if holder.unit.as_ref().is_some_and(is_of_module) => continue,
             Bypass::Process(it) | Bypass::Volume(it, _) => {
                 let is_login =
                     about(it.process, "cgroup").is_some_and(|group| group.contains("/session-"));

@@ -12,6 +12,7 @@ use protect::audit::{Audit, Audited};
 use protect::coverage::{Addition, Coverage};
 use protect::fallback::TRIAL;
 use protect::host_name::SetHostName;
+use protect::host_settings::FindHostSettings;
 use protect::logins::Occasion;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -21,6 +22,7 @@ use super::Subject;
 use crate::modules::probe_table::Run;
 use crate::security::ServerSecret;
 use crate::services::module::protection::following::Follower;
+use crate::services::module::protection::host_settings::HostDifferences;
 use crate::services::module::protection::logins;
 use crate::services::observer::checked::AGE_MAX;
 use crate::services::rpc::refusal::Refusal;
@@ -283,6 +285,22 @@ impl Round {
             if matching.has_logins {
                 result.differing_logins =
                     logins::copy(&member, [member.id(), standby], Occasion::Routine).await?;
+            }
+            // A standby of release 0.4 lacks these tasks.
+            if matching.follows && theirs.standing.is_some() {
+                let wanted = FindHostSettings {
+                    module: self.request.module.clone(),
+                    units: Vec::new(),
+                    accounts: matching.accounts.clone(),
+                };
+                let hosts = HostDifferences::find(&member, WHAT, [member.id(), standby], wanted);
+                match hosts.await {
+                    Ok(differences) => result.hosts = differences.result(),
+                    Err(refusal) => {
+                        let why = format!("the hosts were not compared: {}", refusal.why());
+                        result.incomplete = Some(Unknown.with(why));
+                    }
+                }
             }
             if let Err(refusal) = self.create_scratch(standby).await {
                 result.incomplete = Some(Unknown.with(format!(

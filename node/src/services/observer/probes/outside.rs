@@ -19,13 +19,13 @@ const START_SLACK: Duration = Duration::from_secs(1);
 /// What the application has done, with only those writes that a failover would lose. `written` are such files from earlier.
 pub(super) async fn watch(
     scope: Scope,
+    owners: Vec<String>,
     written: &[String],
     within: Duration,
     is_urgent: bool,
 ) -> io::Result<Activity> {
-    let (owners, scope) = blocking(move || (scope.owners(), scope)).await;
     let query = Query {
-        owners: owners?,
+        owners,
         within: Some(within),
         written: written.iter().map(PathBuf::from).collect(),
     };

@@ -11,6 +11,7 @@ use api::peer::v1::{
 };
 use fs_mirror::tick::until_tick;
 use module::Configuration;
+use protect::connections::Ends;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::audit::{self, Auditor};
@@ -28,6 +29,7 @@ use crate::core::troubles::probes::balancer::{self as direct, blocked_only_on};
 use crate::core::troubles::probes::network::{self, PORTS_MAX};
 use crate::core::troubles::probes::port_loss::PortLoss;
 use crate::modules::probe_table::{ModuleEntry, Run};
+use crate::services::module::protection::virtual_ips;
 use crate::services::observer::dial;
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::footprint::{Footprint, PLACES_MAX};
@@ -128,6 +130,12 @@ pub(super) async fn keep_probed(mut subject: Subject) {
         (entry.round, entry.served) = (round, served.record.clone());
         subject.member.probes.modules.send_if_modified(|all| {
             let before = all.insert(subject.module.clone(), entry.clone());
+            let known = before.as_ref().map(|before| &before.served.partners);
+            if !known.map_or(entry.served.partners.is_empty(), |known| {
+                *known == entry.served.partners
+            }) {
+                subject.member.probes.settings_changed.notify_one();
+            }
             before.is_none_or(|it| it.service != entry.service || it.round != entry.round)
         });
         if prober.is_some() || ended.is_some() {
@@ -456,9 +464,23 @@ impl Prober {
         let scope = scope_of(&subject.member, &subject.module, report);
         let (coverage, written) = (scope.coverage.clone(), &mut served.record.written_outside);
         let mut running_for = self.began.elapsed();
+        let (owners, scope) = blocking(move || (scope.owners(), scope)).await;
+        let (units, within) = (
+            owners.as_ref().cloned().unwrap_or_default(),
+            subject.known_since.elapsed(),
+        );
         let mut activity =
-            outside::watch(scope, written, subject.known_since.elapsed(), is_urgent).await;
+            async { outside::watch(scope, owners?, written, within, is_urgent).await }.await;
         if let Ok(activity) = &activity {
+            let published = ContainerCheck::ports(subject, self.run);
+            let ends = Ends {
+                units: &units,
+                published: &Vec::from_iter(published.iter().map(SocketAddr::port)),
+                virtual_ips: &virtual_ips(&subject.member),
+            };
+            let mut partners = served.record.partners.drain().collect();
+            ends.update(&mut partners, &activity.connections);
+            served.record.partners.extend(partners);
             *written = activity
                 .written
                 .iter()

@@ -41,7 +41,7 @@ impl Served {
             package_hash: package.to_string(),
             ports,
             lost_ports: None,
-            written_outside: std::mem::take(&mut self.record.written_outside),
+            ..std::mem::take(&mut self.record)
         };
     }
 

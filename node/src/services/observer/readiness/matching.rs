@@ -36,6 +36,13 @@ pub(super) async fn add_to(
         module: module.to_string(),
         matching,
         key: secret.digest_key(),
+        partners: member
+            .probes
+            .entry(module)
+            .served
+            .partners
+            .into_iter()
+            .collect(),
         directories: directories.iter().map(Into::into).collect(),
     };
     let summary = match tokio::time::timeout(DEADLINE, task::run(member, member.id(), "", request))
@@ -68,6 +75,7 @@ pub(super) async fn add_to(
     }
     survey.settings = summary.digests.into_iter().collect();
     survey.left_behind = summary.left_behind;
+    survey.addable_units = summary.addable_units;
     survey
         .owners
         .extend(summary.accounts.into_iter().map(|it| Owner {

@@ -5,6 +5,7 @@ mod processors;
 mod settings;
 mod sidecars;
 mod stops;
+mod surroundings;
 
 use testbed::guest::{Fault, Image};
 

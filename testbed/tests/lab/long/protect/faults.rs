@@ -61,7 +61,7 @@ fn bad_input_changes_nothing() {
     pair.fails(
         "s1",
         "skcli protect shop --address 10.77.1.100",
-        "shop.service depends on postgresql@17-main.service",
+        "but postgresql@17-main.service would not follow",
     );
     pair.fails(
         "s1",

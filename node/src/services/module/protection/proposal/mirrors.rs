@@ -13,6 +13,7 @@ use protect::accounts::Renumber;
 use protect::application::{Application, Reach};
 use protect::compose::Stack;
 use protect::compose::standby::{PrepareStandby, Prepared};
+use protect::host_settings::FindHostSettings;
 use protect::inventory::Inspect;
 use protect::logins::Occasion;
 use protect::standby::{CheckStandby, OwnData};
@@ -20,6 +21,7 @@ use protect::standby::{CheckStandby, OwnData};
 use super::super::adjustment::{
     Adjustment, Numbers, renamings, renumbering, replicated_on, restarts, step,
 };
+use super::super::host_settings::{HostDifferences, require_tests};
 use super::super::proposal;
 use super::super::protecting::Order;
 use super::super::{coverage, joined, logins};
@@ -42,6 +44,24 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
         .risks
         .extend(proposal::risk_of_one_voter(member));
     application.matching.follows = true;
+    application.test = proposal::test_of(&request.test, &request.expect)?;
+    let on_hosts = FindHostSettings {
+        module: request.module.clone(),
+        units: application.guarded.clone(),
+        accounts: application.matching.accounts.clone(),
+    };
+    application.risks.extend(
+        match HostDifferences::find(member, WHAT, servers, on_hosts).await {
+            Ok(differences) => differences.risk(),
+            Err(refusal) => Some(format!(
+                "the settings of the hosts were not compared: {}",
+                refusal.why()
+            )),
+        },
+    );
+    if application.test.is_some() {
+        require_tests(member, WHAT, standby).await?;
+    }
     let (bytes, package) = proposal::pack(&application.configuration(order.address))?;
     let configuration = package.configuration();
     proposal::require_free(member, package.configuration()).await?;
@@ -162,7 +182,7 @@ pub(in super::super) fn report(order: &Order, standby: &str) -> Report {
     }
 }
 
-fn standby_steps(
+pub(in super::super) fn standby_steps(
     application: &Application,
     adjustment: &Adjustment,
     engine: Option<Prepared>,
@@ -223,7 +243,11 @@ fn own_steps(application: &Application, adjustment: &Adjustment, module: &str) -
     lines
 }
 
-fn risks(application: &Application, adjustment: &Adjustment, address: Option<IpAddr>) -> Vec<Line> {
+pub(in super::super) fn risks(
+    application: &Application,
+    adjustment: &Adjustment,
+    address: Option<IpAddr>,
+) -> Vec<Line> {
     let Adjustment { source, target, .. } = adjustment;
     let mut lines = Vec::from_iter(application.risks.iter().map(Line::risk));
     for (port, reach) in application.ports(address) {

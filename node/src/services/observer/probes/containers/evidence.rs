@@ -232,7 +232,7 @@ impl ContainerCheck {
             running: Some(running),
             storage: Some(result(Confirmed, EVERYTHING_REPLICATED, "")),
             standby: Some(standby.await),
-            is_system: true,
+            ..ContainerProbes::default()
         }
     }
 
@@ -252,6 +252,7 @@ impl ContainerCheck {
             Err(probes) => return *probes,
         };
         let (running, key) = (running(&state, &stack), (run, state.parts));
+        let redis_remedy = state.redis_remedy;
         let (auditor, audit) = (member.clone(), AuditStack(stack.clone()));
         let storage = self.storage.renew(
             key.clone(),
@@ -301,6 +302,7 @@ impl ContainerCheck {
             storage: Some(storage),
             standby: Some(standby),
             is_system: false,
+            redis_remedy,
         }
     }
 }

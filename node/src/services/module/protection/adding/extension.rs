@@ -1,0 +1,107 @@
+//! Writes an addition into the configuration of a module, which keeps its comments and layout.
+
+use std::collections::BTreeMap;
+
+use consensus::state::Outline;
+use module::{CONFIGURATION, Configuration, Package, Test};
+use protect::application::Application;
+
+use super::super::host_settings::require_tests;
+use super::super::proposal::WHAT;
+use crate::member::Member;
+use crate::services::rpc::refusal::{Refusal, chain};
+
+/// The package `old` with the parts of `found`. `test` replaces its test.
+pub(super) async fn extended(
+    member: &Member,
+    record: &Outline,
+    old: &Package,
+    found: &Application,
+    test: Option<Option<Test>>,
+) -> Result<Vec<u8>, Refusal> {
+    for server in record.hosts().filter(|_| matches!(test, Some(Some(_)))) {
+        require_tests(member, WHAT, server).await?;
+    }
+    let mut files = BTreeMap::from_iter(old.files());
+    let text = files
+        .get(CONFIGURATION)
+        .and_then(|bytes| module::text_of(bytes));
+    let text = edit(
+        &text.unwrap_or_default(),
+        old.configuration(),
+        found.clone(),
+        test,
+    )
+    .ok_or_else(|| Refusal::failed(WHAT, "the configuration has no <service> with content"))?;
+    let text = module::declared_as_utf8(&text);
+    files.insert(CONFIGURATION, text.as_bytes());
+    Package::pack_files(&files)
+        .map_err(|error| Refusal::invalid(WHAT, chain(error)).next("skcli module add --help"))
+}
+
+fn edit(
+    text: &str,
+    old: &Configuration,
+    mut found: Application,
+    test: Option<Option<Test>>,
+) -> Option<String> {
+    let mut text = text.to_owned();
+    // `protect` has chosen this mode because all data was in a database.
+    if !found.replicated.is_empty() && !found.is_write_behind && old.matching.follows {
+        text = text.replace(r#"<rfs cache="writebehind""#, "<rfs");
+    }
+    if let Some(test) = test {
+        (text, found.test) = (module::without(&text, "test"), test);
+    }
+    found.units.retain(|unit| !old.units.names.contains(unit));
+    found.matching.accounts = &found.matching.accounts - &old.matching.accounts;
+    found.matching.packages = &found.matching.packages - &old.matching.packages;
+    // As in `protect`, a database starts before the units that may use it.
+    let starts_first = !found.protocols.is_empty() && !old.units.is_empty();
+    for (section, mut elements) in found.elements(old.addresses().first().copied()) {
+        let is_before = section == "systemd" && starts_first;
+        if is_before {
+            elements.reverse();
+        }
+        for element in elements {
+            text = match is_before {
+                true => module::prepend(&text, "unit", &element)?,
+                false => module::append(&text, section, &element)?,
+            };
+        }
+    }
+    Some(module::define_literals(text))
+}
+
+#[test]
+fn a_database_goes_before_the_units_and_a_test_replaces_the_former_one() {
+    let test = |with: &str| Test {
+        with: with.to_owned(),
+        expected: String::new(),
+    };
+    let shop = Application {
+        units: vec!["shop.service".to_owned()],
+        replicated: [("/srv/shop".into(), String::new())].into(),
+        test: Some(test("false")),
+        ..Application::default()
+    };
+    let database = Application {
+        units: vec!["db.socket".to_owned(), "db.service".to_owned()],
+        replicated: [("/srv/db".into(), String::new())].into(),
+        listeners: [("127.0.0.1:3306".parse().unwrap(), true)].into(),
+        protocols: [(3306, "mysql".to_owned())].into(),
+        ..Application::default()
+    };
+    let read = |text: &str| Configuration::parse(text).unwrap().0;
+    let text = shop.configuration(None);
+    let text = edit(&text, &read(&text), database, Some(Some(test("true")))).unwrap();
+    let new = read(&text);
+    assert_eq!(new.units.names, ["db.socket", "db.service", "shop.service"]);
+    assert_eq!(
+        (new.rfs.directories.len(), new.test()),
+        (2, Some(&test("true")))
+    );
+    assert!(text.contains("mysql_3306"));
+    let text = edit(&text, &new, Application::default(), Some(None)).unwrap();
+    assert_eq!(read(&text).test(), None);
+}

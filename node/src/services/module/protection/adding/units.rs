@@ -1,0 +1,248 @@
+//! `skcli module add --unit`: finds what belongs to further units as `protect` does, and prepares the standby for them.
+
+use std::path::Path;
+
+use api::plan::{Line, Plan};
+use api::v1::AddPathsRequest;
+use consensus::state::ServerId;
+use module::Configuration;
+use protect::application::Application;
+use protect::coverage::Coverage;
+use protect::discovery::Discover;
+use protect::inventory::Inspect;
+use protect::standby::{CheckStandby, OwnData, Vacate};
+
+use super::super::adjustment::{Adjustment, Numbers};
+use super::super::matching::require_numbers;
+use super::super::mirrors::{risks, standby_steps, to_create};
+use super::super::proposal::{self, WHAT};
+use crate::member::Member;
+use crate::services::observer::readiness::renewed_everywhere;
+use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
+
+/// What the units bring that `old` lacks. `named` has the new units and paths.
+pub(super) async fn discover(
+    member: &Member,
+    primary: ServerId,
+    old: &Configuration,
+    mut named: Discover,
+) -> Result<Application, Refusal> {
+    let module = named.module.clone();
+    if old.is_whole_server() || old.has_own_address() {
+        let why = format!("{module} runs a whole server or a guest, and no units of its host");
+        return Err(
+            Refusal::invalid(WHAT, why).next("skcli protect    # for a module of their own")
+        );
+    }
+    // Only the watcher of that server knows the units.
+    if primary != member.id() {
+        let why = format!("the units must run on the primary of {module}");
+        return Err(Refusal::not_now(WHAT, why)
+            .next(format!("repeat the command on {}", member.name_of(primary))));
+    }
+    let (known, wanted) = (Coverage::of(old).matching, named.local.clone());
+    let is_wanted = |path: &Path| {
+        named
+            .directories
+            .iter()
+            .any(|directory| directory.starts_with(path))
+    };
+    let decided = Vec::from_iter(
+        known
+            .ignored
+            .iter()
+            .filter(|path| !is_wanted(path))
+            .cloned(),
+    );
+    named.local.extend(decided);
+    let mut found = proposal::discover(
+        member,
+        Discover {
+            is_addition: true,
+            ..named
+        },
+    )
+    .await?;
+    require_fit(&module, old, &found)?;
+
+    let is_copied = |path: &Path| known.files.iter().any(|top| path.starts_with(top));
+    found.compared.retain(|path, _| !is_copied(path));
+    found
+        .local
+        .retain(|path, _| !old.rfs.directories.contains(path));
+    found.risks.extend(found.replicated.is_empty().then(|| {
+        "no further data was found; if they keep any outside the mirror, add --dir DIRECTORY"
+            .to_owned()
+    }));
+    found
+        .local_directories
+        .retain(|path| !old.rfs.directories.iter().any(|top| path.starts_with(top)));
+    found
+        .host_name
+        .take_if(|_| old.host_name_of_units().is_some());
+    found.is_write_behind &= old.rfs.tuning.queues_changes;
+    let matching = &mut found.matching;
+    matching.files.retain(|path| !is_copied(path));
+    matching.ignored.extend(wanted);
+    matching.ignored = &matching.ignored - &known.ignored;
+    matching.required = &matching.required - &known.required;
+    matching.has_logins &= !known.has_logins;
+    Ok(found)
+}
+
+fn require_fit(module: &str, old: &Configuration, found: &Application) -> Result<(), Refusal> {
+    let contains_replicated = |path: &&std::path::PathBuf| {
+        old.rfs
+            .directories
+            .iter()
+            .any(|inner| inner.starts_with(path))
+    };
+    let why = match (
+        found.replicated.keys().find(contains_replicated),
+        &found.host_name,
+    ) {
+        (Some(path), _) => format!(
+            "{} has their data, and contains a replicated directory",
+            path.display()
+        ),
+        _ if old.rfs.is_left_out && !found.replicated.is_empty() => {
+            format!(
+                "they have data, and {module} cannot begin to replicate any while it is installed"
+            )
+        }
+        (_, Some((name, why))) if old.host_name_of_units().is_some_and(|kept| kept != *name) => {
+            format!("{why}, but {module} keeps another host name")
+        }
+        _ => return Ok(()),
+    };
+    let address = old
+        .addresses()
+        .first()
+        .map_or("none".to_owned(), ToString::to_string);
+    let projects = old.compose.iter().flat_map(|compose| &compose.projects);
+    let words = (["skcli", "protect"].into_iter())
+        .chain(
+            found
+                .units
+                .iter()
+                .chain(&old.units.names)
+                .map(String::as_str),
+        )
+        .chain(projects.flat_map(|name| ["--compose", name]))
+        .chain(["--name", module, "--address", &address]);
+    let protect = module::shell_words(&Vec::from_iter(words));
+    Err(Refusal::not_now(WHAT, why).next(format!("skcli unprotect {module} && {protect}")))
+}
+
+/// After a failover, the instance on the primary may be the empty one.
+async fn require_unused_on(
+    member: &Member,
+    standby: ServerId,
+    module: &str,
+    found: &Application,
+) -> Result<(), Refusal> {
+    let surveys = renewed_everywhere(member).await;
+    let survey = surveys
+        .get(&standby)
+        .and_then(|all| all.modules.get(module));
+    let mut used = survey.iter().flat_map(|survey| &survey.addable_units);
+    let Some(unit) = used.find(|unit| found.guarded.contains(unit) && !found.replicated.is_empty())
+    else {
+        return Ok(());
+    };
+    let name = member.name_of(standby);
+    let why = format!("{module} has used {unit} on {name}, which may have the data to keep");
+    Err(Refusal::not_now(WHAT, why).next(format!(
+        "skcli module switchover {module} --wait 300    # then repeat the command on {name}; to keep the data of this server, stop and disable the unit there instead"
+    )))
+}
+
+/// The changes of the standby.
+pub(super) struct Preparation {
+    adjustment: Adjustment,
+    data: Vec<OwnData>,
+}
+
+impl Preparation {
+    /// Changes nothing.
+    pub(super) async fn plan(
+        member: &Member,
+        servers @ [_, standby]: [ServerId; 2],
+        request: &AddPathsRequest,
+        new: &Configuration,
+        found: &Application,
+    ) -> Result<Preparation, Refusal> {
+        let mut matching = found.matching.clone();
+        matching.ignored = Coverage::of(new).matching.ignored;
+        let directories = found.replicated.keys().map(|path| to_create(path, new));
+        let wanted = Inspect {
+            matching,
+            owners: found.owners.clone(),
+            links: found.links.clone(),
+            module: request.module.clone(),
+            units: found.guarded.clone(),
+            directories: directories.chain(found.local_directories.clone()).collect(),
+            ..Inspect::default()
+        };
+        let numbers = Numbers::Aligned(&found.other_accounts);
+        let mut adjustment = Adjustment::plan(member, WHAT, servers, wanted, numbers).await?;
+        adjustment.choose(&super::only_named());
+        adjustment.require_software(WHAT)?;
+        require_numbers(&adjustment)?;
+        require_unused_on(member, standby, &request.module, found).await?;
+        let data = task::run(member, standby, WHAT, CheckStandby(found.clone())).await?;
+        if let Some(used) = data.iter().find(|own| own.is_in_use) {
+            let name = &adjustment.target.name;
+            let why = format!(
+                "they seem to be in use on {name} too, whose data in {} would be replaced",
+                used.path.display()
+            );
+            let units = found.units.iter().map(String::as_str);
+            let stop = module::shell_words(&Vec::from_iter(
+                ["systemctl", "stop"].into_iter().chain(units),
+            ));
+            return Err(Refusal::not_now(WHAT, why).next(format!(
+                "{stop}    # on {name}, if that data is not needed; it will be saved"
+            )));
+        }
+        Ok(Preparation { adjustment, data })
+    }
+
+    pub(super) fn lines(
+        &self,
+        request: &AddPathsRequest,
+        new: &Configuration,
+        found: &Application,
+    ) -> Plan {
+        let (module, address) = (&request.module, new.addresses().first().copied());
+        let steps = standby_steps(found, &self.adjustment, None, &self.data, module);
+        let mut lines = Plan::from_iter(proposal::findings(found, address, module));
+        lines.extend(steps.into_iter().map(super::line_of(request)));
+        lines.extend(risks(found, &self.adjustment, address));
+        lines.extend(
+            (found.replicated.is_empty() && request.dry_run)
+                .then(|| Line::risk(format!("{module} restarts once"))),
+        );
+        lines
+    }
+
+    /// A module that lacks the units releases them again at its next start.
+    pub(super) async fn apply(
+        self,
+        member: &Member,
+        module: &str,
+        new: &Configuration,
+        found: &Application,
+    ) -> Result<(), Refusal> {
+        let vacate = Vacate {
+            module: module.to_owned(),
+            units: new.units.names.clone(),
+            data: self.data,
+        };
+        task::run(member, self.adjustment.target.id, WHAT, vacate).await?;
+        self.adjustment
+            .apply(member, WHAT, module, found.enabled.clone())
+            .await
+    }
+}

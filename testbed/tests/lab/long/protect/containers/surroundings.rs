@@ -1,0 +1,70 @@
+//! What works with the containers of a module, or is true only of the running ones.
+
+use testbed::guest::Image;
+
+use super::Pair;
+
+/// A proxy and a Redis with its defaults, in two projects with one network. A cron job and a timer use the Redis.
+const PROJECTS: &str = r#"systemctl disable --now redis-server
+ldd /usr/bin/redis-server /usr/bin/redis-cli 2>/dev/null | grep -o '/[^ :]*' | sort -u |
+    tar --create --dereference --hard-dereference --files-from - /bin/busybox 2>/dev/null | docker import -c 'WORKDIR /data' -c 'ENV PATH=/usr/bin:/bin' - site:1
+docker network create edge
+project() {
+    mkdir -p /opt/$1/data; cd /opt/$1
+    echo "{services: {$1: {image: 'site:1', container_name: $1, command: [$2], restart: always, stop_signal: SIGKILL, networks: [edge], volumes: ['./data:/data']}},
+        networks: {edge: {external: true}}}" >compose.yaml
+    docker compose up -d
+}
+project gate 'busybox, sleep, 1d'; project notes redis-server
+echo '*/5 * * * * root docker exec notes redis-cli ping' >/etc/cron.d/notes-job
+printf '[Service]\nType=oneshot\nExecStart=/usr/bin/docker exec notes redis-cli ping\n' >/etc/systemd/system/notes-tidy.service
+printf '[Timer]\nOnCalendar=daily\n[Install]\nWantedBy=timers.target\n' >/etc/systemd/system/notes-tidy.timer; systemctl -q enable --now notes-tidy.timer"#;
+
+#[test]
+#[ignore = "needs a lab"]
+fn jobs_neighbours_and_the_command_of_redis_count() {
+    let docker = "apt-get install --no-install-recommends docker.io docker-cli docker-compose busybox-static";
+    let pair = Pair::prepared(Image::Engines, [&format!("{docker} redis-server"), docker]);
+    pair.run("s1", PROJECTS);
+    pair.form_cluster();
+    let plan = pair.run(
+        "s1",
+        "skcli protect --compose notes --address 10.77.1.100 --yes",
+    );
+    assert!(
+        plan.contains("the jobs of /etc/cron.d/notes-job, notes-tidy.timer"),
+        "{plan}"
+    );
+    pair.run(
+        "s1",
+        "skcli protect --compose gate --address 10.77.1.101 --yes",
+    );
+    pair.until("s1", "skcli module switchover notes --wait 120");
+    pair.wait_reported(
+        "s1",
+        "notes is in the network edge too, but belongs to module notes",
+    );
+    pair.until("s1", "skcli module switchover notes --wait 120");
+    pair.run("s1", "skcli unprotect gate --yes; docker rm -f gate");
+
+    pair.until("s1", "skcli module status notes | grep 'SECOND (Ready)'");
+    pair.follow_advice("s1", "the jobs of /etc/cron.d/notes-job, notes-tidy.timer");
+    pair.run(
+        "s2",
+        "test -e /etc/cron.d/notes-job; ! systemctl is-active notes-tidy.timer",
+    );
+
+    pair.run("s1", "docker exec notes redis-cli set order 41");
+    pair.follow_advice("s1", "Redis has no append-only file");
+    pair.until(
+        "s1",
+        "docker exec notes redis-cli info persistence | grep aof_rewrite_in_progress:0",
+    );
+    pair.wait_reported("s1", "add --appendonly yes to its command");
+    pair.run("s1", "cd /opt/notes; sed -i \"s/redis-server/&, --appendonly, 'yes'/\" compose.yaml; docker compose up -d; skcli module match notes --yes");
+    pair.wait_healthy();
+    pair.run("s1", "docker exec notes redis-cli incr order | grep -x 42");
+    pair.cut("s1");
+    pair.until("s2", "docker exec notes redis-cli get order | grep -x 42");
+    pair.run("s2", "systemctl is-active notes-tidy.timer");
+}
