@@ -100,9 +100,10 @@ fn an_undo_returns_what_the_system_has_changed() {
     let inside = files.inside(&volume);
     assert_eq!(sh(&inside, "echo *"), "db log queue\n");
     files.move_in().unwrap();
+    // Equal times would mark the host's log as a copy of the system's, and both writes can fall into one tick of the clock.
     sh(
         &inside,
-        "echo new >>'d[b]/rows'; rm queue/sent; echo new >queue/received; echo system >>log",
+        "echo new >>'d[b]/rows'; rm queue/sent; echo new >queue/received; echo system >>log; touch -d '1 minute ago' log",
     );
 
     // The clock of file times is coarse, so the earlier changes of the host end with a full second.
