@@ -151,14 +151,23 @@ impl Locked {
                     };
                     // It runs, so no failure may restart it now. The status reports a guest that is not ready.
                     log.extend(finished.err().map(|it| format!("error: {it}")));
-                    // Its clock has stood still. Only a guest agent can set it.
-                    let _ = self.virsh.run("domtime", &["--now"]);
+                    self.set_clock();
                     break;
                 }
                 Err(error) => log.push(format!("warning: the guest could not continue: {error}")),
             }
         }
         Ok(log)
+    }
+
+    /// The clock has stood still during a move. Only a guest agent can set it.
+    fn set_clock(&self) {
+        if self.virsh.run("domtime", &[]).is_ok() {
+            // virsh sends whole seconds, which at any other moment could set the clock back.
+            let elapsed = chrono::Utc::now().timestamp_subsec_nanos().into();
+            sleep(Duration::from_secs(1).saturating_sub(Duration::from_nanos(elapsed)));
+            let _ = self.virsh.run("domtime", &["--now"]);
+        }
     }
 
     /// Keeps saved memory while the guest could not boot either, as before a bridge is up.

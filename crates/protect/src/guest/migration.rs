@@ -229,10 +229,10 @@ impl SendGuest {
         why_abort().map_or(Ok(()), Err)?;
         std::thread::scope(|scope| {
             let (done, result) = mpsc::channel();
-            scope.spawn(move || done.send(guest.virsh.run(verb, options)));
+            scope.spawn(move || done.send(guest.virsh.transfer(verb, options)));
             loop {
                 if let Ok(result) = result.recv_timeout(PROGRESS_INTERVAL) {
-                    return result.map(drop).map_err(|it| why_abort().unwrap_or(it));
+                    return result.map_err(|it| why_abort().unwrap_or(it));
                 }
                 // These fail before and after the transfer.
                 if why_abort().is_some() {

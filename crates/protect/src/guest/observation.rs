@@ -18,6 +18,9 @@ use crate::tree;
 
 const DEFINITIONS: &str = "/etc/libvirt/qemu";
 const RUNNING_DEFINITIONS: &str = "/run/libvirt/qemu";
+/// `virtlogd` limits each to 2 MiB.
+const LOGS: &str = "/var/log/libvirt/qemu";
+const DAEMONS: [&str; 2] = ["/run/libvirtd.pid", "/run/virtqemud.pid"];
 const IMAGES: &str = "/var/lib/libvirt/images";
 
 /// The reasons for `shut off` that mean a command, or a shutdown from inside.
@@ -135,6 +138,26 @@ pub fn fingerprint(name: &str) -> (bool, [Option<SystemTime>; 8]) {
     )
 }
 
+/// Whether another process than libvirt has ended the last run of a guest with a signal. libvirt takes that for a shutdown.
+fn was_terminated(name: &str) -> bool {
+    let log = std::fs::read(format!("{LOGS}/{name}.log")).unwrap_or_default();
+    let daemons = DAEMONS
+        .iter()
+        .filter_map(|file| std::fs::read_to_string(file).ok());
+    let daemons = Vec::from_iter(daemons);
+    terminator(&String::from_utf8_lossy(&log)).is_some_and(|sender| {
+        !daemons.is_empty() && daemons.iter().all(|daemon| daemon.trim() != sender)
+    })
+}
+
+/// The process that has first signalled QEMU since its last start, according to the `log` of the guest.
+fn terminator(log: &str) -> Option<&str> {
+    let last_run = log.rsplit(": starting up libvirt").next()?;
+    let (_, signal) = last_run.split_once("terminating on signal ")?;
+    let (_, sender) = signal.lines().next()?.split_once(" from pid ")?;
+    sender.split(' ').next()
+}
+
 pub(super) fn definition_time(name: &str) -> Option<SystemTime> {
     let (_, [definition, ..]) = fingerprint(name);
     definition
@@ -194,7 +217,11 @@ impl Locked {
         let state = self.virsh.state()?;
         // libvirt forgets the reason when it restarts.
         let is_off = state.as_ref().is_some_and(|it| {
-            !it.is_active() && (record.is_off || DELIBERATE.contains(&it.reason.as_str()))
+            let is_deliberate = || {
+                DELIBERATE.contains(&it.reason.as_str())
+                    && !(it.reason == "shutdown" && was_terminated(&self.guest.name))
+            };
+            !it.is_active() && (record.is_off || is_deliberate())
         });
         Ok((self.export(record, is_off)?, state))
     }
@@ -411,4 +438,17 @@ impl Locked {
             ),
         }
     }
+}
+
+#[test]
+fn only_a_signal_of_the_last_run_counts() {
+    let start = "10:00: starting up libvirt version: 11.3.0\n";
+    let signal = |sender| {
+        format!("10:01 qemu-system-x86_64: terminating on signal 15 from pid {sender} (bash)\n")
+    };
+    assert_eq!(
+        terminator(&[start, &signal(7), &signal(8)].concat()),
+        Some("7")
+    );
+    assert_eq!(terminator(&[start, &signal(7), start].concat()), None);
 }

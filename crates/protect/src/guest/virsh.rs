@@ -119,6 +119,15 @@ impl Virsh {
         run_with(&[&[verb, "--domain", &self.name], options].concat(), xml).map(drop)
     }
 
+    /// Runs `migrate` or `save`. The other server may lack the pools of the guest, so it gets the paths of their volumes.
+    pub(super) fn transfer(&self, verb: &str, options: &[&str]) -> Result<()> {
+        let xml = self.run("dumpxml", &["--migratable", "--security-info"])?;
+        match with_paths(&xml)? {
+            portable if portable == xml => self.run(verb, options).map(drop),
+            portable => self.run_with(verb, &[options, &["--xml"]].concat(), &portable),
+        }
+    }
+
     pub(super) fn is_listed(&self, filter: &str) -> Result<bool> {
         Ok(list(&["list", "--all", "--name", filter])?.contains(&self.name))
     }

@@ -313,3 +313,21 @@ fn regression_another_daemon_of_the_server_cannot_release_the_guest() {
     let left = pair.run("s1", "skcli --root /srv/b cluster leave --alone --yes");
     assert!(!left.contains("erp"), "{left}");
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_guest_with_a_disk_from_a_pool_moves_and_returns_after_a_signal() {
+    let pair = hosts(Image::Vm);
+    let client = protected(&pair, "qcow2");
+    pair.run("s1", &format!(r#"virsh pool-define-as erp dir --target {IMAGES}/sidekick/erp; virsh pool-start erp; virsh vol-create-as erp more.qcow2 8M --format qcow2
+        echo "<disk type='volume'><driver name='qemu' type='qcow2' cache='none'/><source pool='erp' volume='more.qcow2'/><target dev='vdb' bus='virtio'/></disk>" |
+            virsh attach-device erp /dev/stdin --persistent"#));
+    pair.wait_healthy();
+    pair.run("s1", SWITCHOVER);
+    pair.run("s2", "virsh domblklist erp | grep more.qcow2");
+    client.assert_uninterrupted();
+
+    pair.wait_healthy();
+    pair.run("s2", "kill -TERM $(cat /run/libvirt/qemu/erp.pid)");
+    assert_eq!(client.verify(), 2);
+}
