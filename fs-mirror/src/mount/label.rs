@@ -26,8 +26,15 @@ fn option_of(attribute: &[u8]) -> Option<String> {
     let label = std::str::from_utf8(attribute.strip_suffix(b"\0").unwrap_or(attribute)).ok()?;
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'"';
     let kind = label.split(':').nth(2)?;
+    // `:Z` gives a directory the categories of one container. Its successor has others, and cannot relabel a mount.
+    let parts = if kind == "container_file_t" {
+        4
+    } else {
+        usize::MAX
+    };
+    let shared = Vec::from_iter(label.split(':').take(parts)).join(":");
     (label.bytes().all(is_plain) && !GENERIC_TYPES.contains(&kind))
-        .then(|| format!("context=\"{label}\""))
+        .then(|| format!("context=\"{shared}\""))
 }
 
 #[cfg(test)]
@@ -36,15 +43,16 @@ mod tests {
 
     #[test]
     fn a_label_becomes_one_option_or_none() {
-        let cases: [(&[u8], Option<&str>); 7] = [
+        let cases: [(&[u8], Option<&str>); 8] = [
             (
                 b"system_u:object_r:mysqld_db_t:s0\0",
                 Some(r#"context="system_u:object_r:mysqld_db_t:s0""#),
             ),
             (
                 b"u:r:container_file_t:s0:c1,c2",
-                Some(r#"context="u:r:container_file_t:s0:c1,c2""#),
+                Some(r#"context="u:r:container_file_t:s0""#),
             ),
+            (b"u:r:t:s0:c1,c2", Some(r#"context="u:r:t:s0:c1,c2""#)),
             (b"system_u:object_r:unlabeled_t:s0\0", None),
             (b"u:r:t:s0\",user_id=7", None),
             (b"u:r:t\0s0", None),
