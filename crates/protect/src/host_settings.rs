@@ -23,6 +23,7 @@ const KERNEL_FILE: &str = "/etc/sysctl.d/zz-sidekick.conf";
 const FORWARDING: [&str; 2] = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"];
 const NAMES_OF_SERVER: [&str; 2] = ["kernel/domainname", "kernel/hostname"];
 const LOCALE_FILES: [&str; 2] = ["/etc/locale.conf", "/etc/default/locale"];
+const ZONES: &str = "/usr/share/zoneinfo";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const DIGEST_DIGITS: usize = 8;
 const NONE: &str = "none";
@@ -180,6 +181,29 @@ fn locale_file() -> &'static str {
     existing.next().unwrap_or(LOCALE_FILES[0])
 }
 
+/// The name of the zone whose file `copy` is. A copy of an earlier release of the zones is known by its present rule, which is its last line.
+fn zone_of_copy(zones: &Path, copy: &Path) -> String {
+    let rule = |bytes: &[u8]| {
+        String::from_utf8_lossy(bytes)
+            .lines()
+            .last()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let (content, table) = (
+        fs::read(copy).unwrap_or_default(),
+        text_of(zones.join("zone.tab")),
+    );
+    let rows = table.lines().filter(|row| !row.starts_with('#'));
+    let names = ["UTC"]
+        .into_iter()
+        .chain(rows.filter_map(|row| row.split('\t').nth(2)));
+    let files = names.filter_map(|name| Some((name, fs::read(zones.join(name)).ok()?)));
+    let alike = files.filter(|(_, bytes)| rule(bytes) == rule(&content));
+    let best = alike.min_by_key(|(_, bytes)| *bytes != content);
+    best.map_or(rule(&content), |(name, _)| name.to_owned())
+}
+
 impl Setting {
     fn read(&self) -> Result<Option<String>> {
         Ok(match self {
@@ -197,7 +221,8 @@ impl Setting {
                 match target.split_once("zoneinfo/") {
                     Some((_, "Etc/UTC")) => Some("UTC".to_owned()),
                     Some((_, zone)) => Some(zone.to_owned()),
-                    None => (!link.exists()).then(|| "UTC".to_owned()),
+                    None if link.exists() => Some(zone_of_copy(Path::new(ZONES), link)),
+                    None => Some("UTC".to_owned()),
                 }
             }
             Setting::Locale => {
@@ -469,6 +494,32 @@ mod tests {
     fn a_secret_of_the_kernel_is_not_read() {
         let is_read = |path: &str| Setting::Kernel(path.to_owned()).read().unwrap().is_some();
         assert!(is_read("net/ipv4/tcp_fastopen") && !is_read("net/ipv4/tcp_fastopen_key"));
+    }
+
+    #[test]
+    fn regression_a_copied_time_zone_has_a_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = |name: &str, content: &str| {
+            let path = directory.path().join(name);
+            tree::replace(&path, content.as_bytes()).unwrap();
+            path
+        };
+        file(
+            "zone.tab",
+            "# a\tb\tc\nDE\t0\tEurope/Berlin\nFR\t0\tEurope/Paris\n",
+        );
+        file("Europe/Berlin", "1\nCET-1\n");
+        file("Europe/Paris", "2\nCET-1\n");
+        for (content, expected) in [
+            ("2\nCET-1\n", "Europe/Paris"),
+            ("0\nCET-1\n", "Europe/Berlin"),
+            ("3\nJST-9\n", "JST-9"),
+        ] {
+            assert_eq!(
+                zone_of_copy(directory.path(), &file("localtime", content)),
+                expected
+            );
+        }
     }
 
     #[test]
