@@ -23,7 +23,7 @@ fn main() -> ExitCode {
         }
         false
     };
-    if compile("filter") && compile("replies") {
+    if ["calls", "filter", "replies"].into_iter().all(compile) {
         return ExitCode::SUCCESS;
     }
     eprintln!("the farm filter needs clang and the headers of libbpf: run `make setup`");

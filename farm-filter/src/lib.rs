@@ -13,6 +13,7 @@
 compile_error!("the kernel programs read addresses as little-endian words");
 
 mod bucket_set;
+mod calls;
 mod counters;
 mod deal;
 mod error;
@@ -29,6 +30,7 @@ mod table;
 mod tests;
 
 pub use bucket_set::BucketSet;
+pub use calls::Calls;
 pub use counters::Counters;
 pub use deal::deal;
 pub use error::{AttachError, SettingsError, SystemError};

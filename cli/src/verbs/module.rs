@@ -79,6 +79,7 @@ async fn install(args: &Install, daemon: &DaemonClient, output: &Output) -> Resu
         None => package::module_name_of(&args.file)?,
     };
     let request = InstallRequest {
+        takes_address: false,
         module: name.clone(),
         package: package::read_checked(&args.file)?.into(),
         servers: args.servers.clone(),

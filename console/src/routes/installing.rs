@@ -97,6 +97,7 @@ async fn install(change: Change, uri: Uri, upload: Upload) -> Result<Outcome, Pr
     };
     change.require_fresh()?;
     let request = change.person.request(InstallRequest {
+        takes_address: false,
         module: module.clone(),
         package,
         servers: servers.split_terminator(',').map(str::to_owned).collect(),

@@ -114,6 +114,10 @@ impl World {
             })
     }
 
+    fn runs_as_before(&self) -> bool {
+        self.runs_without_module() && !self.servers[0].has.contains("lost address")
+    }
+
     /// A module that has never run may stay installed, and the standby of a mirror stays blocked.
     fn runs_without_module(&self) -> bool {
         let (own, others) = self.servers.split_first().unwrap();
@@ -167,10 +171,23 @@ fn protect_ends_protected_or_as_before() {
             &SECOND,
             |world, report| match report {
                 Some(Ok(cause)) if cause.is_empty() => world.is_protected(),
-                Some(Ok(_)) => world.runs_without_module(),
-                Some(Err(_)) | None => world.is_protected() || world.runs_without_module(),
+                Some(Ok(_)) => world.runs_as_before(),
+                Some(Err(_)) | None => world.is_protected() || world.runs_as_before(),
             },
         );
+    }
+}
+
+#[test]
+fn the_address_of_a_server_ends_with_the_module_or_with_that_server() {
+    for fails_as_module in [false, true] {
+        let mut start = World::new(Kind::Containers);
+        start.servers[0].fails_as_module = fails_as_module;
+        let protect = |world: &mut World| world.command("protect", Step::PROTECT_BY_ADOPTION);
+        suffer(&start, protect, &SECOND, |world, _| {
+            world.is_protected() && world.servers[0].has.contains("lost address")
+                || world.runs_as_before()
+        });
     }
 }
 
@@ -185,7 +202,7 @@ fn an_application_that_fails_as_a_module_runs_as_before() {
         start.servers[failing].fails_as_module = true;
         start.servers[failing].fails_without_module = failing != 0;
         suffer(&start, World::protect, &[], |world, _| {
-            world.runs_without_module()
+            world.runs_as_before()
         });
         assert_eq!(start.protect().unwrap().unwrap(), "it exits");
         assert_eq!((start.installation, start.notes.len()), (None, 0));

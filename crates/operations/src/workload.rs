@@ -1,8 +1,11 @@
 //! The parts of a module that another manager can run without Sidekick. Only this file asks an operation's module which kinds it has.
 
+use std::net::{IpAddr, Ipv4Addr};
+
 use api::refusal::Refusal;
 use consensus::state::ServerId;
 use module::Configuration;
+use protect::address::{RestoreAddresses, TakeAddresses};
 use protect::compose::Stack;
 use protect::compose::lifecycle::ReleaseStack;
 use protect::guard::Release;
@@ -20,12 +23,22 @@ pub struct Workload {
     stack: Option<Stack>,
     guest: Option<Guest>,
     system: Option<System>,
+    /// The virtual IPs that may have been addresses of its server. A system takes its own.
+    addresses: Vec<Ipv4Addr>,
 }
 
 impl Workload {
     /// That of the module named `module`.
     pub fn of(module: &str, configuration: &Configuration) -> Workload {
+        let ipv4 = |address| match address {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        };
+        let addresses = configuration.addresses().into_iter().filter_map(ipv4);
         Workload {
+            addresses: addresses
+                .filter(|_| configuration.system.is_none())
+                .collect(),
             units: Release {
                 module: module.to_owned(),
                 start: configuration.units.names.clone(),
@@ -116,7 +129,8 @@ impl Workload {
             .filter_map(|(is_present, text)| is_present.then_some(text))
     }
 
-    /// Stops the parts that the module's agent cannot take over in place, and moves their files into the mirror.
+    /// Stops the parts that the module's agent cannot take over in place, and moves their files into the mirror. Units and containers
+    /// only need the address of their server.
     pub(crate) async fn adopt(
         self,
         site: &impl Site,
@@ -134,7 +148,7 @@ impl Workload {
                 };
                 site.run(server, adoption).await
             }
-            (None, None) => Ok(()),
+            (None, None) => site.run(server, TakeAddresses(self.addresses)).await,
         }
     }
 
@@ -154,6 +168,10 @@ impl Workload {
         has_run: bool,
         is_undo: bool,
     ) -> Result<Option<String>, Refusal> {
+        // First, because the application may listen there.
+        if is_undo && !self.addresses.is_empty() {
+            site.run(server, RestoreAddresses(self.addresses)).await?;
+        }
         // Only what is adopted is changed before its module has run.
         if !has_run && self.guest.is_none() && self.system.is_none() {
             return Ok(None);

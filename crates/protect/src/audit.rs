@@ -1,7 +1,9 @@
 //! What a running application needs besides its data. The primary compares its result with that of the standby.
 
+mod builds;
 mod opened;
 
+pub use builds::Builds;
 pub use opened::{Opened, Shortfall};
 
 use std::collections::BTreeSet;
@@ -15,6 +17,7 @@ use crate::fallback::starts::{self, Known};
 use crate::files::{Listing, Local, Standing};
 use crate::guard::Guard;
 use crate::logins::unprotected_homes;
+use crate::processes::Process;
 use crate::systemd::is_among;
 use crate::{Result, fallback, mosquitto, paths, processes, search, tree};
 
@@ -43,6 +46,12 @@ pub struct Audited {
     pub settings: [u8; 32],
     /// The opened files that neither `<match>` nor a package accounts for.
     pub opened: Opened,
+    /// With `follow="on"`: the programs among those.
+    #[serde(default)]
+    pub builds: Builds,
+    /// A unit waits for datagrams at all addresses.
+    #[serde(default)]
+    pub has_open_udp_port: bool,
     /// With `follow="on"`: the content that the settings name, the homes that it serves, and the results of the search, unless they are replicated.
     pub unprotected: Vec<Addition>,
     /// Where the newer settings are saved, while the application runs with earlier ones.
@@ -63,9 +72,42 @@ impl Audit {
         let listing =
             Listing::of_settings(&Local(root), &self.module, &coverage.matching, &[].into())?;
         let settings = &listing.snapshot;
+        let units = Guard::new(root, &self.module).units();
+        let running = if units.is_empty() {
+            Vec::new()
+        } else {
+            processes::all()
+        };
+        let own = || {
+            running
+                .iter()
+                .filter(|process| is_among(&process.unit, &units))
+        };
+        if coverage.matching.follows {
+            // The watcher sees a file when it is closed, which a running program is not.
+            let archives = own()
+                .flat_map(Process::used)
+                .filter(|file| tree::name(file).ends_with(".jar"));
+            let programs = own()
+                .filter_map(|process| process.link("exe"))
+                .chain(archives);
+            let is_of_distribution =
+                |file: &PathBuf| file.starts_with("/usr") && !file.starts_with("/usr/local");
+            self.opened.extend(
+                programs.filter(|file| !is_of_distribution(file) && coverage.misses_read(file)),
+            );
+            let links = opened::links_to(Path::new("/etc"), &self.opened);
+            self.opened
+                .extend(links.into_iter().filter(|link| coverage.is_open(link)));
+        }
         self.opened
             .retain(|it| !settings.files.contains_key(it) && !is_outgoing_mail(it) && it.is_file());
         let opened = Opened::read(self.opened, &accounts, &self.key)?;
+        let programs = opened.programs().filter(|_| coverage.matching.follows);
+        let builds = Builds::read(
+            programs,
+            &root.join(format!("run/sidekick/builds-{}", self.module)),
+        );
         let (mounts, has_data) = (
             tree::mounts()?,
             coverage.matching.follows && !coverage.replicated.is_empty(),
@@ -116,14 +158,12 @@ impl Audit {
                 .collect();
             unprotected.extend(search::written(coverage, &users, &mounts, installed_at));
         }
-        let units = Guard::new(root, &self.module).units();
-        let running = if units.is_empty() || coverage.replicated.is_empty() {
-            Vec::new()
-        } else {
-            processes::all()
-        };
         Ok(Audited {
-            unsaved: mosquitto::unsaved(running.iter().filter(|it| is_among(&it.unit, &units))),
+            unsaved: mosquitto::unsaved(own().filter(|_| !coverage.replicated.is_empty())),
+            has_open_udp_port: processes::listeners(own())
+                .iter()
+                .any(|(address, is_tcp)| !is_tcp && address.ip().is_unspecified()),
+            builds,
             unprotected,
             opened,
             reverted: fallback::reverted(root, &self.module, settings)?,

@@ -2,7 +2,7 @@
 //! module accounts for, in groups that one option can add. Changes nothing.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsString;
 use std::fs;
 use std::io::Read as _;
@@ -13,10 +13,13 @@ use std::time::{Duration, Instant};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
+use crate::accounts::{Accounts, Kind};
 use crate::coverage::{Addition, Coverage, is_common_directory};
+use crate::discovery::SHARED_USERS;
+use crate::logins::PEOPLE;
 use crate::packages::Manager;
 use crate::packages::manifest::{Programs, Settings};
-use crate::{Result, paths, tree};
+use crate::{Result, paths, processes, tree};
 
 /// A group with more entries counts as different without being read further.
 const ENTRIES_MAX: u64 = 10_000;
@@ -42,14 +45,86 @@ pub struct Group {
     pub files: u64,
     /// It has more than those.
     pub is_partial: bool,
+    /// Whose it probably is.
+    #[serde(default)]
+    pub relation: Relation,
     is_data: bool,
     digest: [u8; 32],
+}
+
+/// How a group relates to the application, in the order in which they are shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Relation {
+    /// It has the name of a unit, package or account of the application, or belongs to such an account.
+    Own,
+    /// Nothing tells.
+    #[default]
+    Unknown,
+    /// It has the name of another running service, or belongs to another system account.
+    Foreign,
+}
+
+/// The names that tell a [`Relation`].
+struct Names {
+    own: BTreeSet<String>,
+    /// Those of all running services.
+    running: BTreeSet<String>,
+}
+
+/// The first word of a name, such as `postgresql` of `postgresql@17-main.service`.
+fn first_word(name: &str) -> String {
+    let mut words = name.split(|sign: char| !sign.is_ascii_alphabetic());
+    words
+        .find(|word| !word.is_empty())
+        .unwrap_or_default()
+        .to_lowercase()
+}
+
+impl Names {
+    fn of(matching: &module::Matching) -> Names {
+        let units = matching
+            .files
+            .iter()
+            .filter(|file| file.starts_with("/etc/systemd/system"));
+        let accounts = matching
+            .accounts
+            .iter()
+            .filter(|name| !SHARED_USERS.contains(&name.as_str()));
+        let own = accounts.chain(&matching.packages).map(String::as_str);
+        Names {
+            own: own
+                .chain(units.map(|file| tree::name(file)))
+                .map(first_word)
+                .collect(),
+            running: processes::all()
+                .iter()
+                .map(|process| first_word(&process.unit))
+                .collect(),
+        }
+    }
+
+    /// `owner` is the name of a system account.
+    fn relation(&self, path: &Path, owner: Option<&str>) -> Relation {
+        let owner = owner.filter(|name| !SHARED_USERS.contains(name));
+        let is_among = |names: &BTreeSet<String>, name| {
+            let word = first_word(name);
+            !word.is_empty() && names.contains(&word)
+        };
+        let mut names = path.iter().filter_map(|name| name.to_str()).chain(owner);
+        if names.any(|name| is_among(&self.own, name)) {
+            Relation::Own
+        } else if owner.is_some() || is_among(&self.running, tree::name(path)) {
+            Relation::Foreign
+        } else {
+            Relation::Unknown
+        }
+    }
 }
 
 /// By path.
 pub type Groups = BTreeMap<String, Group>;
 
-/// The groups of `primary` that `standby` lacks or has otherwise, largest first.
+/// The groups of `primary` that `standby` lacks or has otherwise, by their relation and then largest first.
 pub fn unprotected(mut primary: Groups, standby: &Groups) -> Vec<(Addition, Group)> {
     primary.retain(|path, group| {
         group.is_partial || standby.get(path).is_none_or(|it| it.digest != group.digest)
@@ -63,7 +138,7 @@ pub fn unprotected(mut primary: Groups, standby: &Groups) -> Vec<(Addition, Grou
             group,
         )
     }));
-    all.sort_by_key(|it| Reverse((it.1.is_partial, it.1.bytes)));
+    all.sort_by_key(|(_, group)| (group.relation, Reverse((group.is_partial, group.bytes))));
     all
 }
 
@@ -78,6 +153,7 @@ struct Search {
 impl ListGroups {
     pub(crate) fn run(self, _root: &Path) -> Result<Groups> {
         let (coverage, search) = (self.0, Search::new()?);
+        let (names, accounts) = (Names::of(&coverage.matching), Accounts::read([])?);
         let (mut groups, mut pending) = (Groups::new(), vec![(PathBuf::from("/"), true)]);
         while let Some((path, is_directory)) = pending.pop() {
             if is_directory && (is_common_directory(&path) || coverage.has_part_of(&path)) {
@@ -89,7 +165,12 @@ impl ListGroups {
                     continue;
                 }
             }
-            let group = search.summarize(&path, is_directory);
+            let mut group = search.summarize(&path, is_directory);
+            let owner = path.symlink_metadata().ok().map(|metadata| metadata.uid());
+            let owner = owner
+                .filter(|id| id < PEOPLE.start())
+                .and_then(|id| accounts.numbered(Kind::User, id));
+            group.relation = names.relation(&path, owner.map(|account| account.name.as_str()));
             if group.bytes > 0 || group.is_partial {
                 groups.insert(path.display().to_string(), group);
             }
@@ -208,4 +289,22 @@ fn groups_that_differ_are_listed_largest_first() {
             .map(|it| it.0.option()),
     );
     assert_eq!(listed, ["--dir missing", "--dir edited"]);
+}
+
+#[test]
+fn a_name_or_an_owner_tells_whose_files_they_are() {
+    let names = Names {
+        own: ["kamailio".to_owned()].into(),
+        running: ["", "kamailio", "bacula"].map(str::to_owned).into(),
+    };
+    for (path, owner, expected) in [
+        ("/etc/kamailio-local.cfg", None, Relation::Own),
+        ("/srv/calls", Some("kamailio"), Relation::Own),
+        ("/var/lib/mysql", Some("mysql"), Relation::Foreign),
+        ("/etc/bacula", Some("root"), Relation::Foreign),
+        ("/var/www/html", Some("www-data"), Relation::Unknown),
+        ("/srv/2027", None, Relation::Unknown),
+    ] {
+        assert_eq!(names.relation(Path::new(path), owner), expected, "{path}");
+    }
 }

@@ -6,6 +6,7 @@ pub(crate) mod container;
 mod definition;
 pub mod engine;
 pub mod guard;
+mod holding;
 pub(crate) mod jobs;
 pub(crate) mod layer;
 pub mod lifecycle;
@@ -17,6 +18,7 @@ mod sources;
 pub mod standby;
 pub(crate) mod starts;
 pub(crate) mod storage;
+mod trial;
 pub mod verdict;
 
 use std::path::Path;

@@ -14,10 +14,22 @@ const PORTS_OF_SERVER: [u16; 2] = [25, 53];
 /// The C library asks these for accounts and names.
 const SERVICES_OF_SERVER: [&str; 3] = ["nscd.service", "nslcd.service", "unscd.service"];
 
+const CONTAINER: &str = "container:";
+
+/// The name of a container where that of a unit is expected.
+pub fn of_container(id: &str) -> String {
+    format!("{CONTAINER}{id}")
+}
+
+/// Whether `name` is from [`of_container`].
+pub fn is_container(name: &str) -> bool {
+    name.starts_with(CONTAINER)
+}
+
 /// A connection within one server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Connection {
-    /// The unit that has opened it.
+    /// The unit or container that has opened it.
     pub client: String,
     /// `None` for a service of the server itself, or a container.
     pub server: Option<String>,
@@ -32,6 +44,8 @@ pub struct Seen {
     pub opened: u64,
     /// The last one in which it existed.
     pub last: u64,
+    /// It has lasted until a sample at least once.
+    pub is_sampled: bool,
 }
 
 /// The units that must move with an application, each with a sentence about its connection.
@@ -39,7 +53,7 @@ pub type Partners = BTreeMap<String, String>;
 
 /// An application, as connections show it.
 pub struct Ends<'a> {
-    /// Its units.
+    /// Its units and containers.
     pub units: &'a [String],
     /// The ports that its containers publish.
     pub published: &'a [u16],
@@ -52,7 +66,7 @@ impl Ends<'_> {
     /// connection has ended.
     pub fn update(&self, partners: &mut Partners, connections: &[(Connection, Seen)]) {
         let mut history = Vec::from_iter(connections.iter().filter_map(|(connection, seen)| {
-            let (unit, why) = self.partner(connection)?;
+            let (unit, why) = self.partner(connection, seen.is_sampled)?;
             let time = if why.is_some() {
                 seen.last
             } else {
@@ -70,8 +84,13 @@ impl Ends<'_> {
         partners.retain(|unit, _| !is_among(unit, self.units));
     }
 
-    /// The unit at the other end, with a sentence unless the connection follows a failover.
-    fn partner<'c>(&self, connection: &'c Connection) -> Option<(&'c String, Option<String>)> {
+    /// The unit at the other end, with a sentence unless the connection follows a failover. A client that no sample has met is probably a
+    /// monitor.
+    fn partner<'c>(
+        &self,
+        connection: &'c Connection,
+        is_sampled: bool,
+    ) -> Option<(&'c String, Option<String>)> {
         let Connection {
             client,
             server,
@@ -82,15 +101,20 @@ impl Ends<'_> {
             Some(server) => is_among(server, self.units),
             None => self.published.contains(&tcp?.port()),
         };
+        let follows = tcp.is_some_and(|tcp| self.virtual_ips.contains(&tcp.ip()));
         let other = match (is_among(client, self.units), is_own_server) {
             (true, false) if tcp.is_none_or(|tcp| !PORTS_OF_SERVER.contains(&tcp.port())) => {
                 server.as_ref()?
             }
-            (false, true) => client,
+            (false, true) if is_sampled || follows => client,
             _ => return None,
         };
         let is_service = module::unit_name(other).as_ref() == Some(other);
-        let follows = tcp.is_some_and(|tcp| self.virtual_ips.contains(&tcp.ip()));
+        let client = if is_container(client) {
+            "a container"
+        } else {
+            client
+        };
         let server = server.as_deref().unwrap_or("a container");
         let why = (!follows).then(|| format!("{client} connects to {server} at {address}"));
         (is_service && !SERVICES_OF_SERVER.contains(&other.as_str())).then_some((other, why))
@@ -124,7 +148,11 @@ mod tests {
                 let opened = last;
                 table
                     .entry(connection)
-                    .or_insert(Seen { opened, last })
+                    .or_insert(Seen {
+                        opened,
+                        last,
+                        is_sampled: true,
+                    })
                     .last = last;
             }
             ends.update(&mut partners, &Vec::from_iter(table.clone()));
@@ -151,6 +179,39 @@ mod tests {
         ] {
             assert_eq!(partners(&[connection]), expected, "{connection}");
         }
+    }
+
+    #[test]
+    fn regression_a_short_connection_counts_if_the_application_opens_it() {
+        let own = [of_container("0f3a"), "shop.service".to_owned()];
+        let ends = Ends {
+            units: &own,
+            published: &[],
+            virtual_ips: &[],
+        };
+        let call = |client: &str, server: &str| {
+            let (client, server) = (client.to_owned(), Some(server.to_owned()));
+            (
+                Connection {
+                    client,
+                    server,
+                    address: "172.17.0.1:80".to_owned(),
+                },
+                Seen::default(),
+            )
+        };
+        let mut partners = Partners::new();
+        ends.update(
+            &mut partners,
+            &[
+                call(&own[0], "db.service"),
+                call("monitor.service", &own[1]),
+            ],
+        );
+        assert_eq!(
+            Vec::from_iter(partners.into_values()),
+            ["a container connects to db.service at 172.17.0.1:80"]
+        );
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub use running::{AwaitStart, ListServices, Service};
 
 const STATE_PARENTS: [&str; 4] = ["/var/lib", "/var/spool", "/var/opt", "/srv"];
 /// Many services run as these users, so their files say nothing about one of them.
-const SHARED_USERS: [&str; 5] = ["root", "nobody", "daemon", "www-data", "apache"];
+pub(crate) const SHARED_USERS: [&str; 5] = ["root", "nobody", "daemon", "www-data", "apache"];
 
 /// What the operator has typed, and what the watcher has seen.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -130,8 +130,9 @@ impl Discover {
         if self.is_addition {
             units.extend(guard::Guard::new(root, &self.module).units());
         }
+        let of_containers = containers.iter().flat_map(containers::Containers::owners);
         let ends = Ends {
-            units: &units,
+            units: &Vec::from_iter(units.iter().cloned().chain(of_containers)),
             published: &containers
                 .as_ref()
                 .map_or(Vec::new(), containers::Containers::ports),

@@ -4,6 +4,7 @@
 //! a child process, because such a path may lead into a share that hangs or into the daemon's own mount.
 
 pub mod accounts;
+pub mod address;
 pub mod application;
 pub mod audit;
 mod certbot;

@@ -167,6 +167,18 @@ impl Process {
             .collect()
     }
 
+    /// Whether it has `file` open for writing, and mounted alone.
+    pub(crate) fn can_write_to(&self, file: &Path) -> bool {
+        let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+        // A file that is mounted alone is a mount point. An access to any other could wait for a mirror.
+        let mounts = mountinfo::read(&self.id.to_string()).unwrap_or_default();
+        self.descriptors().any(|descriptor| {
+            mounts.iter().any(|mount| mount.point == descriptor.target)
+                && matches!(descriptor.opening(), Ok(Some(opening)) if opening.is_writable)
+                && identity(&descriptor.link()).is_some_and(|open| identity(file) == Some(open))
+        })
+    }
+
     pub(crate) fn describe(&self) -> String {
         match self.unit.as_str() {
             "" => format!("{} (process {})", self.name, self.id),

@@ -7,7 +7,7 @@ mod files;
 pub(crate) mod firewall;
 mod health;
 mod journal;
-mod network;
+pub(crate) mod network;
 pub mod observation;
 pub mod plan;
 mod ports;

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::Renumber;
+use crate::address::{PlanAddress, RestoreAddresses, TakeAddresses};
 use crate::application::Application;
 use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
@@ -126,6 +127,9 @@ tasks! {
     TakeProfile -> Profile,
     CheckStandby -> Vec<OwnData>,
     Vacate -> (),
+    PlanAddress -> Option<std::net::Ipv4Addr>,
+    TakeAddresses -> (),
+    RestoreAddresses -> (),
     Adjust -> (),
     Renumber -> (),
     Release -> Option<String>,

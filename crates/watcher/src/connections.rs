@@ -1,4 +1,4 @@
-//! Samples the connections between the services of this server. The kernel has no event for them that works without BTF.
+//! Samples the connections between the services of this server. A sample also has those by socket files, and those that are older than the watcher.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use host_net::SocketTable;
-use protect::connections::Connection;
+use protect::connections::{Connection, is_container};
 
 use crate::State;
+use crate::calls::{Callers, accepts};
 use crate::owner::application;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -30,6 +31,7 @@ struct Ends {
 
 pub(crate) fn run(state: &State) -> io::Result<Infallible> {
     let (mut known, mut number) = (HashMap::new(), 0);
+    let mut callers = Callers::start();
     loop {
         let began = Instant::now();
         let sample = all_ends().map(|mut present| {
@@ -47,7 +49,13 @@ pub(crate) fn run(state: &State) -> io::Result<Infallible> {
             sample
         });
         number += 1;
-        state.table.lock().add_connections(sample, number);
+        let calls = callers
+            .as_mut()
+            .and_then(|callers| callers.take(application));
+        let mut table = state.table.lock();
+        table.add_calls(calls.unwrap_or_default(), number);
+        table.add_connections(sample, number);
+        drop(table);
         std::thread::sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }
@@ -60,11 +68,8 @@ fn all_ends() -> io::Result<HashSet<Ends>> {
     let own = host_net::own_addresses()?;
     let is_own = |ip: IpAddr| ip.is_loopback() || own.contains(&ip);
     let listener_at = |address: SocketAddr| {
-        let mut all = listeners.iter().filter(|(bound, _)| {
-            bound.port() == address.port()
-                && (bound.ip() == address.ip() || bound.ip().is_unspecified())
-        });
-        all.next().map(|(_, inode)| *inode)
+        let found = listeners.iter().find(|(bound, _)| accepts(*bound, address));
+        found.map(|(_, inode)| *inode)
     };
     let mut all = HashSet::new();
     SocketTable::scan(SocketTable::ESTABLISHED, |socket| {
@@ -114,7 +119,10 @@ fn attribute(
     let connection = |ends: &Ends| {
         Some(Connection {
             client: owner(ends.client)?,
-            server: ends.server.and_then(owner),
+            server: ends
+                .server
+                .and_then(owner)
+                .filter(|name| !is_container(name)),
             address: ends.address.clone(),
         })
     };

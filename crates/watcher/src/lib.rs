@@ -5,6 +5,7 @@
 //! line of JSON each way.
 //! What the paths mean is decided in `protect::coverage`. See docs/internals/protection.md.
 
+mod calls;
 mod connections;
 mod disks;
 mod owner;
@@ -30,7 +31,7 @@ use table::Table;
 /// Asks about one application.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Query {
-    /// Its units, and `sidekick-HASH/MODULE` for what its scripts have started.
+    /// Its units, and `sidekick-HASH/MODULE` for what its scripts have started. See also [`protect::connections::of_container`].
     pub owners: Vec<String>,
     /// Leaves out what it has not done for this long.
     pub within: Option<Duration>,

@@ -12,10 +12,17 @@ const REMEMBERED_MAX: usize = 4096;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Owner {
-    /// A unit or a module, and the user of the process.
+    /// A unit, a module or a container, and the user of the process.
     Application(Arc<str>, u32),
     /// The process had exited before any of its events was read.
     Unknown,
+}
+
+impl Owner {
+    /// Whether its reads matter. A container reads only what it mounts.
+    pub(crate) fn has_settings(&self) -> bool {
+        matches!(self, Owner::Application(name, _) if !protect::connections::is_container(name))
+    }
 }
 
 /// A program opens `/etc/ld.so.cache` long before it can write and exit. So a process that is gone is usually remembered.
@@ -50,6 +57,18 @@ impl Owners {
     }
 }
 
+/// The ID of the container with this control group, for the drivers `systemd` and `cgroupfs`.
+fn container<'a>(names: &[&'a str]) -> Option<&'a str> {
+    let name = match names {
+        ["docker" | "libpod_parent", name, ..] | [name, ..] => name.trim_end_matches(".scope"),
+        [] => return None,
+    };
+    let id = name
+        .trim_start_matches("docker-")
+        .trim_start_matches("libpod-");
+    (id.len() == 64 && id.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(id)
+}
+
 pub(crate) fn application(groups: &str) -> Option<String> {
     let path = groups.lines().find_map(|it| it.strip_prefix("0::/"))?;
     let names = Vec::from_iter(path.split('/').filter(|it| !it.ends_with(".slice")));
@@ -59,6 +78,9 @@ pub(crate) fn application(groups: &str) -> Option<String> {
     };
     if let Some(pair) = names.windows(2).find(|it| is_of_daemon(it[0])) {
         return Some(pair.join("/"));
+    }
+    if let Some(id) = container(&names) {
+        return Some(protect::connections::of_container(id));
     }
     let unit = names.first()?.trim_start_matches('_');
     let stem = unit
@@ -78,6 +100,19 @@ pub(crate) fn application(groups: &str) -> Option<String> {
 
 #[test]
 fn control_groups_name_their_application() {
+    let id = "0f".repeat(32);
+    for group in [
+        "system.slice/docker-ID.scope",
+        "docker/ID",
+        "machine.slice/libpod-ID.scope/container",
+    ] {
+        let found = application(&format!("0::/{}", group.replace("ID", &id)));
+        assert_eq!(found, Some(protect::connections::of_container(&id)));
+    }
+    assert_eq!(
+        application(&format!("0::/machine.slice/libpod-conmon-{id}.scope")),
+        None
+    );
     for (group, expected) in [
         ("system.slice/shop.service/workers", Some("shop.service")),
         (

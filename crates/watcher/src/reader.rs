@@ -10,7 +10,7 @@ use fanotify::Event;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::State;
-use crate::owner::{Owner, Owners};
+use crate::owner::Owners;
 use crate::table::{Access, Kind, Table};
 
 const BUFFER_BYTES: usize = 128 << 10;
@@ -169,7 +169,7 @@ fn record(
         if let Some(owner) = of_batch
             .entry(process)
             .or_insert_with(|| owners.of(process, now))
-            && (kind == Kind::Write || *owner != Owner::Unknown && !event.has(libc::FAN_ONDIR))
+            && (kind == Kind::Write || owner.has_settings() && !event.has(libc::FAN_ONDIR))
             && let Some((directory, name)) = event.directory().zip(event.name())
         {
             let access = Access {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fanotify::FileHandle;
-use protect::connections::{Connection, Seen};
+use protect::connections::{Connection, Seen, is_container};
 
 use crate::owner::Owner;
 use crate::{Activity, LASTING, Query};
@@ -171,6 +171,17 @@ impl Table {
         }
     }
 
+    /// [`Table::add_connections`] must follow, which applies the limit.
+    pub(crate) fn add_calls(&mut self, calls: Vec<Connection>, number: u64) {
+        for call in calls
+            .into_iter()
+            .filter(|call| call.server.as_ref() != Some(&call.client))
+        {
+            let seen = self.connections.entry(call).or_default();
+            (seen.opened, seen.last) = (number, number);
+        }
+    }
+
     /// Each connection of a `sample` comes with whether it is new.
     pub(crate) fn add_connections(
         &mut self,
@@ -184,6 +195,7 @@ impl Table {
             if connection.server.as_ref() != Some(&connection.client) {
                 let seen = self.connections.entry(connection).or_default();
                 (seen.opened, seen.last) = (if is_new { number } else { seen.opened }, number);
+                seen.is_sampled = true;
             }
         }
         if self.connections.len() > CONNECTIONS_MAX {
@@ -259,8 +271,11 @@ impl Table {
             return None;
         };
         if self.applications.len() >= APPLICATIONS_MAX && !self.applications.contains_key(name) {
-            let (evicted, record) = self.applications.iter().min_by_key(|it| it.1.rank)?;
-            if record.rank.0 && !record.written.is_empty() {
+            // Each update and each job brings a new container, which must not displace a quiet service.
+            let all = self.applications.iter();
+            let (evicted, record) =
+                all.min_by_key(|(name, record)| (!is_container(name), record.rank))?;
+            if record.rank.0 && !record.written.is_empty() && !is_container(evicted) {
                 self.complete_since = now;
             }
             self.applications.remove(&Arc::clone(evicted));

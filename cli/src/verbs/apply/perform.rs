@@ -70,6 +70,7 @@ impl Run<'_> {
             Step::Install(module) => {
                 let wish = self.wish(module);
                 let request = InstallRequest {
+                    takes_address: false,
                     module: module.clone(),
                     package: wish.package.clone().into(),
                     servers: wish.servers.clone(),

@@ -137,7 +137,7 @@ impl Configuration {
                 None
             }
             (Some(_), _) => Some("the services of the system run, and have their ports open"),
-            (_, Some(_)) => Some("the containers run, and pass the health checks that they have"),
+            (_, Some(_)) => Some("the containers pass their health checks"),
             (None, None) => None,
         }
     }

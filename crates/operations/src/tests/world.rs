@@ -26,13 +26,15 @@ pub(super) enum Kind {
 impl Kind {
     fn configuration(self) -> Configuration {
         const RFS: &str = r#"<rfs><replicated dir="/srv/shop"/></rfs>"#;
+        const VIP: &str = r#"<vip><interface_list><interface><real_interface><virtual_addr addr="10.0.0.9"/></real_interface></interface></interface_list></vip>"#;
         const UNITS: &str = r#"<systemd><unit name="shop.service"/></systemd>"#;
+        let with_address = [VIP, RFS].concat();
         let (mode, body) = match self {
             Kind::Units => ("mirror", [RFS, UNITS]),
             Kind::Containers => (
                 "mirror",
                 [
-                    RFS,
+                    with_address.as_str(),
                     r#"<compose engine="docker" projects="shop" dir="/srv/shop"/>"#,
                 ],
             ),
@@ -40,7 +42,7 @@ impl Kind {
             Kind::System => (
                 "mirror",
                 [
-                    r#"<vip><interface_list><interface><real_interface><virtual_addr addr="10.0.0.9"/></real_interface></interface></interface_list></vip>"#,
+                    VIP,
                     r#"<rfs><replicated dir="/sidekick-systems/shop"/></rfs><system interface="eth0"/>"#,
                 ],
             ),
@@ -243,6 +245,8 @@ impl World {
                 (server.is_guarded, server.runs_without_module) = (true, false);
                 server.has.insert("room");
             }
+            "TakeAddresses" => _ = server.has.insert("lost address"),
+            "RestoreAddresses" => _ = server.has.remove("lost address"),
             "Renumber" => _ = server.has.insert("numbers"),
             "AdoptStack" => _ = server.has.insert("record"),
             "AdoptGuest" | "AdoptSystem" => {

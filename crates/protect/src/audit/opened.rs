@@ -9,10 +9,10 @@ use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::Accounts;
-use crate::coverage::{Addition, Coverage};
+use crate::coverage::{Addition, Coverage, is_common_directory};
 use crate::files::Snapshot;
 use crate::packages::Manager;
-use crate::{Result, tree};
+use crate::{Result, paths, tree};
 
 /// A larger file outside `/etc` is compared by its size, and replicated rather than copied.
 const COMPARED_BYTES_MAX: u64 = 1 << 20;
@@ -23,7 +23,7 @@ const COPIED_FILES_MAX: usize = 4;
 enum Summary {
     Digest(u64),
     Size(u64),
-    /// Each server has its own build, and is updated at its own time.
+    /// It is never copied. [`super::Builds`] compares it.
     Program,
 }
 
@@ -93,6 +93,11 @@ impl Opened {
         self.0.keys().cloned().collect()
     }
 
+    pub(super) fn programs(&self) -> impl Iterator<Item = &PathBuf> {
+        let all = self.0.iter();
+        all.filter_map(|(path, summary)| (*summary == Summary::Program).then_some(path))
+    }
+
     /// Without `follow="on"`, the application was set up on each server, so its files outside `/etc` only have to exist.
     pub fn shortfall(&self, standby: &Opened, coverage: &Coverage) -> Shortfall {
         let (mut found, mut by_directory) = (Shortfall::default(), BTreeMap::<_, Vec<_>>::new());
@@ -139,6 +144,28 @@ impl Opened {
         }
         found
     }
+}
+
+/// The links in the directory of a program below `top` that lead to one of its `opened` files there, as `a2enconf` makes them. The watcher
+/// sees only their targets.
+pub(super) fn links_to(top: &Path, opened: &BTreeSet<PathBuf>) -> Vec<PathBuf> {
+    let of_programs = opened
+        .iter()
+        .filter_map(|file| Some(top.join(file.strip_prefix(top).ok()?.iter().next()?)));
+    let mut pending = Vec::from_iter(BTreeSet::from_iter(of_programs));
+    pending.retain(|directory| !is_common_directory(directory));
+    let mut links = Vec::new();
+    while let Some(path) = pending.pop() {
+        // Following a link could lead into a share that hangs.
+        match std::fs::read_link(&path) {
+            Ok(target) if opened.contains(&paths::resolve(tree::parent(&path), &target)) => {
+                links.push(path)
+            }
+            Ok(_) => {}
+            Err(_) => pending.extend(tree::children(&path)),
+        }
+    }
+    links
 }
 
 /// A package gives its files the second of their build, whereas an edit sets the present time.
@@ -191,4 +218,24 @@ fn each_differing_file_gets_a_remedy_that_works() {
             .chain(found.uninstalled.iter().map(|it| it.display().to_string()));
         assert_eq!(String::from_iter(remedies), expected);
     }
+}
+
+#[test]
+fn regression_a_link_to_an_opened_file_counts() {
+    let directory = tempfile::tempdir().unwrap();
+    let web = directory.path().join("web");
+    for name in ["front", "unused"] {
+        tree::replace(&web.join("available").join(name), b"").unwrap();
+        std::fs::create_dir_all(web.join("enabled")).unwrap();
+        std::os::unix::fs::symlink(
+            format!("../available/{name}"),
+            web.join("enabled").join(name),
+        )
+        .unwrap();
+    }
+    let opened = [web.join("available/front")].into();
+    assert_eq!(
+        links_to(directory.path(), &opened),
+        [web.join("enabled/front")]
+    );
 }

@@ -277,6 +277,12 @@ impl Container {
         stored.map(mount).collect()
     }
 
+    /// Whether it has a mount with the option `Z`.
+    pub(crate) fn has_private_label(&self) -> bool {
+        items(&self.json["Mounts"])
+            .any(|mount| text(&mount["Mode"]).split(',').any(|option| option == "Z"))
+    }
+
     /// The files that stand for the hardware that it asks for: devices, a GPU, and the processors of `cpuset`.
     pub(super) fn hardware(&self) -> Vec<PathBuf> {
         let host = &self.json["HostConfig"];

@@ -277,6 +277,16 @@ fn request(json: &Value, container: &Container, others: &[Container]) -> Definit
     }
 }
 
+/// The options of `podman create` up to the image, and the command that follows it.
+pub(super) fn split_command<'a>(
+    arguments: &'a [String],
+    container: &Container,
+) -> (&'a [String], &'a [String]) {
+    let command = items(&container.json["Config"]["Cmd"]).map(|word| text(word).to_owned());
+    let options = arguments.strip_suffix(&Vec::from_iter(command)[..]);
+    arguments.split_at(options.unwrap_or(arguments).len())
+}
+
 /// Adds what the command has left to its environment, to files or to chance, and removes what only `run` accepts.
 fn self_contained(original: Vec<String>, container: &Container) -> Vec<String> {
     let mut arguments = Vec::from_iter(
@@ -285,9 +295,7 @@ fn self_contained(original: Vec<String>, container: &Container) -> Vec<String> {
             .map(|it| format!("--volume={it}")),
     );
     let environment = || items(&container.json["Config"]["Env"]).map(text);
-    let command =
-        Vec::from_iter(items(&container.json["Config"]["Cmd"]).map(|it| text(it).to_owned()));
-    let options = original.strip_suffix(&command[..]).unwrap_or(&original);
+    let (options, command) = split_command(&original, container);
     let mut words = options.iter();
     while let Some(word) = words.next() {
         match word.as_str() {
@@ -310,7 +318,7 @@ fn self_contained(original: Vec<String>, container: &Container) -> Vec<String> {
             _ => arguments.push(word.clone()),
         }
     }
-    [&arguments, &original[options.len()..]].concat()
+    [&arguments, command].concat()
 }
 
 #[cfg(test)]

@@ -21,6 +21,8 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// A stop lasts as long as the container allows, and a creation may copy files into a new volume.
 const DEADLINE: Duration = Duration::from_secs(1800);
 
+const UNMOUNTING_VERSIONS: [&str; 2] = ["23.0.6", "24.0.5"];
+
 /// The default of both engines.
 const STOP_TIMEOUT_S: i64 = 10;
 
@@ -156,6 +158,15 @@ impl Client {
 
     pub(super) fn store(self) -> Result<Store> {
         let info = self.parse(&self.run(&["info", "--format", "{{json .}}"])?)?;
+        let version = text(&info["ServerVersion"]);
+        if UNMOUNTING_VERSIONS.contains(&version) {
+            return Err(Error::new(
+                format!(
+                    "Docker {version} unmounts the directories of all volumes when it starts, and so would bypass the mirror"
+                ),
+                "upgrade Docker to 24.0.6 or later",
+            ));
+        }
         let directory = info["DockerRootDir"]
             .as_str()
             .unwrap_or(text(&info["store"]["graphRoot"]));

@@ -12,6 +12,7 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::container::PROJECT_LABEL;
 use crate::error::{Context as _, Result};
+use crate::processes::{self, Process};
 use crate::systemd::Systemd;
 use crate::tree;
 
@@ -38,6 +39,14 @@ pub enum Flag {
 pub struct ContainerGuard {
     root: PathBuf,
     module: String,
+}
+
+fn lock_directory(path: &Path) -> Result<File> {
+    let file = fs::create_dir_all(path)
+        .and_then(|()| File::open(path))
+        .at("create", path)?;
+    flock(&file, FlockOperation::LockExclusive).at("lock", path)?;
+    Ok(file)
 }
 
 fn drop_ins(root: &Path, engine: Engine) -> PathBuf {
@@ -112,6 +121,14 @@ impl ContainerGuard {
         serde_json::from_slice(&fs::read(self.path(Flag::Members)).ok()?).ok()
     }
 
+    /// Those that have a process. It needs no engine.
+    pub(super) fn living_members(&self) -> Vec<String> {
+        let groups = String::from_iter(processes::all().iter().map(Process::control_groups));
+        let mut ids = self.members().map_or(Vec::new(), |(_, ids)| ids);
+        ids.retain(|id| groups.contains(id));
+        ids
+    }
+
     /// Call it with the lock.
     pub(super) fn set_members<'a>(
         &self,
@@ -125,12 +142,13 @@ impl ContainerGuard {
 
     /// The tasks of a module take turns.
     pub(super) fn lock(&self) -> Result<File> {
-        let path = self.directory();
-        let file = fs::create_dir_all(&path)
-            .and_then(|()| File::open(&path))
-            .at("create", &path)?;
-        flock(&file, FlockOperation::LockExclusive).at("lock", &path)?;
-        Ok(file)
+        lock_directory(&self.directory())
+    }
+
+    /// The directory with the marks of the trials that have passed, and its own lock.
+    pub(super) fn lock_trials(&self) -> Result<(PathBuf, File)> {
+        let marks = self.directory().join("trials");
+        lock_directory(&marks).map(|lock| (marks, lock))
     }
 
     /// The script and its drop-in.
@@ -171,7 +189,8 @@ impl ContainerGuard {
         Systemd::of(&self.root).reload()
     }
 
-    /// Docker reads the policies from its files as it starts. Podman can change one only from version 5.1.
+    /// Docker reads the policies from its files as it starts. Podman can change one from version 5.1, but erases the limits of the container
+    /// with it before 5.4.
     fn script(&self, settings: &Compose, store: &Path) -> String {
         let quoted = |path: &Path| module::shell_words(&[path.to_string_lossy()]);
         let body = match settings.engine {
@@ -184,7 +203,7 @@ impl ContainerGuard {
             ),
             Engine::Podman => format!(
                 r#"for container in $(podman ps --all --quiet --filter "label={PROJECT_LABEL}=$project" --filter label=com.docker.compose.container-number --sort created | tac); do
-        podman update --restart=no "$container" || podman rm "$container""#
+        case $(podman --version) in *" 5."[1-3].*) false ;; *) podman update --restart=no "$container" ;; esac || podman rm "$container""#
             ),
         };
         let [primary, started] = [Flag::Primary, Flag::Started].map(|it| quoted(&self.path(it)));

@@ -2,7 +2,7 @@
 
 mod start;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use self::start::{Occasion, Start};
 use super::container::start_order;
 use super::guard::Flag;
+use super::holding::Holds;
 use super::observation::ObserveStack;
 use super::record::Record;
-use super::standby::{held_images, release_images};
 use super::verdict::Verdict;
 use super::{Stack, observation};
 use crate::error::{Context as _, Result};
@@ -90,9 +90,12 @@ impl StopStack {
         let (stack, client, guard) = (&self.0, self.0.client(), self.0.guard(root));
         let _lock = guard.lock()?;
         let was_started = guard.has(Flag::Started);
-        if guard.has(Flag::Primary)
-            || !client.is_running()
-            || !was_started && guard.installed().is_empty()
+        if guard.has(Flag::Primary) || !was_started && guard.installed().is_empty() {
+            return Ok(Vec::new());
+        }
+        // With `live-restore`, containers outlive Docker, and only Docker can stop them in order.
+        if !client.is_running()
+            && (!was_started || guard.living_members().is_empty() || client.start(root).is_err())
         {
             return Ok(Vec::new());
         }
@@ -149,7 +152,9 @@ impl ReleaseStack {
         if let Err(error) = Start::run(stack, root, Occasion::Release) {
             return Ok(Some(error.why));
         }
-        release_images(stack.client(), &held_images(stack)?);
+        let (holds, none) = (Holds::of(stack)?, BTreeSet::new());
+        holds.release_tags(&none);
+        holds.release_containers(&none, &none);
         file.remove().at("remove", file.path()).map(|()| None)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use module::Engine;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::container::{Container, items, text};
 use super::engine::Client;
 use super::guard::{Flag, blocked};
-use super::record::{Record, now_unix_s, writer};
+use super::record::{Record, by_name, now_unix_s, writer};
 use super::standby::Needs;
 use super::verdict::{Judge, Verdict};
 use super::{Stack, jobs, sidecar, storage};
@@ -36,6 +36,9 @@ pub struct StackState {
     pub parts: BTreeSet<String>,
     /// The containers that release 0.4 has started with an earlier image than before a failover.
     pub substitutes: Vec<String>,
+    /// The running containers that have no health check.
+    #[serde(default)]
+    pub unchecked: Vec<String>,
     /// The remedy for a container whose command starts Redis without an append-only file, whatever the running one was told since.
     pub redis_remedy: Option<String>,
 }
@@ -50,8 +53,15 @@ impl ObserveStack {
     pub(crate) fn run(self, root: &Path) -> Result<StackState> {
         let (stack, client, guard) = (&self.stack, self.stack.client(), self.stack.guard(root));
         if let Err(error) = client.require_running() {
+            // With `live-restore`, the containers continue while Docker is upgraded.
+            let record = Record::load(stack).ok().flatten();
             return Ok(StackState {
-                verdict: Verdict::Failed(error, true),
+                verdict: match record.is_some_and(|record| record.all_live(&guard.living_members()))
+                {
+                    true => Verdict::Broken(error),
+                    false => Verdict::Failed(error, true),
+                },
+                unchecked: Vec::new(),
                 ports: Vec::new(),
                 parts: BTreeSet::new(),
                 substitutes: Vec::new(),
@@ -90,6 +100,11 @@ impl ObserveStack {
             .flat_map(Container::ports);
         Ok(StackState {
             verdict: judge.all(&record, &containers),
+            unchecked: by_name(&containers)
+                .into_iter()
+                .filter(|(_, container)| container.is_active() && container.health().is_empty())
+                .map(|(name, _)| name.to_owned())
+                .collect(),
             redis_remedy: (containers.iter())
                 .filter_map(|container| redis_remedy(client, container))
                 .reduce(|first, next| format!("{first} && {next}")),
@@ -161,15 +176,15 @@ pub struct FindNeeds(pub Stack);
 impl FindNeeds {
     pub(crate) fn run(self, root: &Path) -> Result<Needs> {
         let (stack, guard) = (&self.0, self.0.guard(root));
-        let needs = Needs::of(
-            stack,
-            &Record::load(stack)?.unwrap_or_default(),
-            &partition(stack)?.0,
-        )?;
+        let (record, own) = (
+            Record::load(stack)?.unwrap_or_default(),
+            partition(stack)?.0,
+        );
+        let needs = Needs::of(stack, &record, &own)?;
         let _lock = guard.lock()?;
         if guard.has(Flag::Primary) {
             guard.install(&stack.settings, needs.store_directory())?;
-            needs.hold_on_primary(stack)?;
+            needs.hold_on_primary(stack, &own)?;
         }
         Ok(needs)
     }
@@ -187,11 +202,16 @@ pub(crate) fn partition(stack: &Stack) -> Result<(Vec<Container>, Vec<Container>
 
 /// Finds what a failover would lose. It compares each container with its image, which may take seconds.
 #[derive(Serialize, Deserialize)]
-pub struct AuditStack(pub Stack);
+pub struct AuditStack {
+    /// The projects.
+    pub stack: Stack,
+    /// The files of this server that their containers have written, as far as the watcher has seen.
+    pub written: BTreeSet<PathBuf>,
+}
 
 impl AuditStack {
     pub(crate) fn run(self, root: &Path) -> Result<Option<Error>> {
-        let (stack, (own, others)) = (&self.0, partition(&self.0)?);
+        let (stack, (own, others)) = (&self.stack, partition(&self.stack)?);
         let record = Record::load(stack)?.unwrap_or_default();
         let how_to_add = format!(
             "skcli module config {}    # add its project to <compose>",
@@ -202,7 +222,7 @@ impl AuditStack {
         {
             return Ok(Some(error));
         }
-        let lost = storage::unprotected(stack, &record, &own)?;
+        let lost = storage::unprotected(stack, &record, &own, &self.written)?;
         let lost = lost.or_else(|| storage::moved_project(stack, &own));
         let neighbours = storage::neighbours(root, stack, &own, &others);
         let next = how_to_add + ", after `skcli unprotect` if it has a module; or accept this";

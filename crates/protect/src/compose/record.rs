@@ -346,6 +346,16 @@ impl Record {
         Ok(())
     }
 
+    /// Whether each container that should run is among the `living` ones.
+    pub(super) fn all_live(&self, living: &[String]) -> bool {
+        let mut wanted = self
+            .containers
+            .values()
+            .filter(|entry| entry.history.is_wanted);
+        !living.is_empty()
+            && wanted.all(|entry| living.iter().any(|id| entry.instances.contains_key(id)))
+    }
+
     pub(super) fn start_order(&self) -> Vec<Vec<String>> {
         start_order(
             self.containers

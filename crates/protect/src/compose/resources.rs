@@ -66,6 +66,7 @@ impl Network {
                 "--ipv6",
                 json["EnableIPv6"] == true || json["ipv6_enabled"] == true,
             ),
+            ("--ipv4=false", json["EnableIPv4"] == false),
             ("--disable-dns", is_bridge && json["dns_enabled"] == false),
         ];
         arguments.extend(flags.iter().filter(|it| it.1).map(|it| it.0.to_owned()));
@@ -74,6 +75,15 @@ impl Network {
                 .as_str()
                 .filter(|_| !is_bridge)
                 .map(|it| format!("--opt=parent={it}")),
+        );
+        let manager = json["IPAM"]["Driver"]
+            .as_str()
+            .or(json["ipam_options"]["driver"].as_str());
+        let manager = manager.filter(|name| !["", "default", "host-local"].contains(name));
+        arguments.extend(manager.map(|name| format!("--ipam-driver={name}")));
+        arguments.extend(
+            fields(&json["IPAM"]["Options"])
+                .map(|(key, value)| format!("--ipam-opt={key}={}", text(value))),
         );
         let mut subnets =
             Vec::from_iter(items(&json["IPAM"]["Config"]).chain(items(&json["subnets"])));
@@ -238,6 +248,10 @@ impl Resources {
             {
                 found.outdated.push(name.to_owned());
             } else {
+                let (here, recorded) = (Network::of(&json), self.networks.get(name));
+                if recorded.is_some_and(|recorded| recorded.subnets() != here.subnets()) {
+                    found.renumbered.push(name.to_owned());
+                }
                 found
                     .current
                     .insert(name.to_owned(), text(field(&json, "Id")).to_owned());
@@ -250,7 +264,10 @@ impl Resources {
                 name,
                 network.arguments.iter().chain(&network.addresses),
             ) {
-                Err(_) if !network.is_fixed => create(client, "network", name, &network.arguments)?,
+                Err(_) if !network.is_fixed => {
+                    create(client, "network", name, &network.arguments)?;
+                    found.renumbered.push(name.clone());
+                }
                 created => created?,
             }
         }
@@ -263,6 +280,8 @@ impl Resources {
 pub(super) struct Networks {
     current: BTreeMap<String, String>,
     pub(super) outdated: Vec<String>,
+    /// Those that have other subnets here than in the record.
+    pub(super) renumbered: Vec<String>,
 }
 
 impl Networks {
@@ -274,4 +293,16 @@ impl Networks {
                 .is_some_and(|it| [it, name, ""].contains(&id))
         })
     }
+}
+
+#[test]
+fn regression_a_network_keeps_its_families_and_its_address_manager() {
+    let arguments = |json| Vec::from_iter(Network::of(&json).arguments).join(" ");
+    let usual = serde_json::json!({ "Driver": "bridge", "EnableIPv4": true, "IPAM": { "Driver": "default", "Options": null } });
+    assert_eq!(arguments(usual), "--driver=bridge");
+    let special = serde_json::json!({ "Driver": "bridge", "EnableIPv4": false, "IPAM": { "Driver": "infoblox", "Options": { "view": "a" } } });
+    assert_eq!(
+        arguments(special),
+        "--driver=bridge --ipam-driver=infoblox --ipam-opt=view=a --ipv4=false"
+    );
 }

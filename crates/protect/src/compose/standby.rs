@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::Stack;
-use super::container::text;
+use super::container::{Container, text};
 use super::engine::{Client, Store, plugin_name, reference};
 use super::guard::Flag;
-use super::record::Record;
+use super::holding::Holds;
+use super::record::{Record, by_name};
 use super::resources::Resources;
 use super::storage::{Need, Storage, require_unshared};
+use super::trial::{self, Trial};
 use crate::error::{Context as _, Error, Result};
 use crate::tree;
 
-/// A tag in this repository keeps `image prune` from removing a copied image. Its usual name may serve other containers of the standby.
-const REPOSITORY: &str = "localhost/sidekick";
 /// The store of containerd reports the compressed size of an image, and keeps it unpacked too.
 const UNPACKED_FACTOR: u64 = 4;
 /// That store keeps the images here, whatever the data directory of Docker is.
@@ -41,6 +41,8 @@ pub struct Needs {
     /// The user and group of each copied mount that others cannot use. A copy keeps their names, but a container needs their numbers.
     pub(crate) owners: BTreeMap<PathBuf, (u32, u32)>,
     ports: BTreeSet<SocketAddr>,
+    #[serde(default)]
+    trials: Vec<Trial>,
 }
 
 /// An image on the primary.
@@ -54,6 +56,9 @@ pub struct Image {
     pub bytes: u64,
     /// Podman changes the digest of such an image in its default archive.
     is_oci: bool,
+    /// Its name with a digest, under which a registry has it.
+    #[serde(default)]
+    in_registry: Option<String>,
 }
 
 impl Image {
@@ -75,11 +80,7 @@ fn private_owner(path: &Path) -> Option<(u32, u32)> {
 }
 
 impl Needs {
-    pub(crate) fn of(
-        stack: &Stack,
-        record: &Record,
-        containers: &[super::Container],
-    ) -> Result<Needs> {
+    pub(crate) fn of(stack: &Stack, record: &Record, containers: &[Container]) -> Result<Needs> {
         let client = stack.client();
         let used = record
             .containers
@@ -113,6 +114,7 @@ impl Needs {
                 name: name.clone(),
                 bytes: json["Size"].as_u64().unwrap_or_default(),
                 is_oci: text(&json["ManifestType"]).contains(".oci."),
+                in_registry: json["RepoDigests"][0].as_str().map(str::to_owned),
             });
         let paths = Storage::of(record, containers, &stack.coverage).paths;
         let mounted = BTreeSet::from_iter(
@@ -133,7 +135,15 @@ impl Needs {
             .containers
             .values()
             .filter_map(|it| it.definition.devices());
+        let trials = by_name(containers)
+            .into_iter()
+            .filter_map(|(name, container)| {
+                let entry = record.containers.get(name)?;
+                (entry.history.is_wanted && entry.instances.contains_key(container.id()))
+                    .then(|| Trial::of(&stack.module, &entry.definition, container))
+            });
         Ok(Needs {
+            trials: trials.collect(),
             images: images.collect(),
             owners,
             ports: containers
@@ -169,6 +179,9 @@ pub struct PrepareStandby {
     pub needs: Needs,
     /// Only checks.
     pub is_dry_run: bool,
+    /// Pulls the missing images by their digests. With the store of containerd, `save` can succeed and leave out layers.
+    #[serde(default)]
+    pub pulls: bool,
 }
 
 /// The result of [`PrepareStandby`].
@@ -216,7 +229,18 @@ impl PrepareStandby {
                 "install or create it, as on the primary, or change the Compose file",
             ));
         }
-        let present = client.image_ids()?;
+        let mut present = client.image_ids()?;
+        if self.pulls {
+            let missing = needs
+                .images
+                .iter()
+                .filter(|image| !present.contains(&image.id));
+            for name in missing.filter_map(|image| image.in_registry.as_ref()) {
+                // The image then stays missing, which the caller reports.
+                let _ = client.run(&["pull", "--quiet", "--", name]);
+            }
+            present = client.image_ids()?;
+        }
         let missing = Vec::from_iter(
             needs
                 .images
@@ -232,7 +256,8 @@ impl PrepareStandby {
         }
         self.require_space(&missing)?;
         if !self.is_dry_run {
-            self.prepare(root, &present)?;
+            self.prepare(root)?;
+            self.hold_and_try(root, &present)?;
         }
         // These must not keep the images from being copied.
         if missing.is_empty() || self.is_dry_run {
@@ -347,79 +372,67 @@ impl PrepareStandby {
         }
     }
 
-    fn prepare(&self, root: &Path, present: &BTreeSet<String>) -> Result<()> {
+    fn prepare(&self, root: &Path) -> Result<()> {
         let (stack, needs, client, guard) = (
             &self.stack,
             &self.needs,
             self.stack.client(),
             self.stack.guard(root),
         );
-        {
-            let _lock = guard.lock()?;
-            // The request of a former primary may arrive late.
-            if guard.has(Flag::Primary) {
-                return Ok(());
-            }
-            guard.install(&stack.settings, &client.store()?.directory)?;
-            // A server that has replaced another one waits for it. The status reports a failure.
-            let _ = std::fs::create_dir_all(&stack.settings.directory);
-            // A mounted mirror is read-only here. The next start creates its volume.
-            needs.resources.create_volumes(
-                client,
-                &Vec::from_iter(tree::mounts()?.into_iter().map(|it| it.point)),
-            )?;
-            needs.resources.create_networks(stack)?;
+        let _lock = guard.lock()?;
+        // The request of a former primary may arrive late.
+        if guard.has(Flag::Primary) {
+            return Ok(());
         }
-        needs.hold_images(stack, present)
+        guard.install(&stack.settings, &client.store()?.directory)?;
+        // A server that has replaced another one waits for it. The status reports a failure.
+        let _ = std::fs::create_dir_all(&stack.settings.directory);
+        // A mounted mirror is read-only here. The next start creates its volume.
+        needs.resources.create_volumes(
+            client,
+            &Vec::from_iter(tree::mounts()?.into_iter().map(|it| it.point)),
+        )?;
+        needs.resources.create_networks(stack).map(drop)
+    }
+
+    /// A start does not wait for this.
+    fn hold_and_try(&self, root: &Path, present: &BTreeSet<String>) -> Result<()> {
+        let (stack, needs, guard) = (&self.stack, &self.needs, self.stack.guard(root));
+        let (marks, lock) = guard.lock_trials()?;
+        if guard.has(Flag::Primary) {
+            return Ok(());
+        }
+        let (holds, wanted) = (Holds::of(stack)?, needs.image_ids());
+        wanted
+            .intersection(present)
+            .try_for_each(|image| holds.add_container(image))?;
+        // Until then, an operator may choose the earlier images after a failover.
+        if !needs.removed.is_empty() || !wanted.is_subset(present) {
+            return Ok(());
+        }
+        holds.release_containers(&wanted, &wanted);
+        holds.release_tags(&wanted);
+        trial::run_new(stack, &needs.trials, &marks, &lock)
     }
 }
 
 impl Needs {
-    /// That store removes the image of a running container when a build takes its name.
-    pub(super) fn hold_on_primary(&self, stack: &Stack) -> Result<()> {
-        match self.store.is_containerd {
-            true => self.hold_images(stack, &self.images.iter().map(|it| it.id.clone()).collect()),
-            false => Ok(()),
-        }
+    fn image_ids(&self) -> BTreeSet<String> {
+        self.images.iter().map(|image| image.id.clone()).collect()
     }
 
-    /// Tags those that are `present`, and releases the earlier ones.
-    fn hold_images(&self, stack: &Stack, present: &BTreeSet<String>) -> Result<()> {
-        let client = stack.client();
-        let wanted = BTreeMap::from_iter(self.images.iter().map(|it| {
-            (
-                format!("{REPOSITORY}:{:.12}.{}", it.id, stack.module),
-                &it.id,
-            )
-        }));
-        let held = held_images(stack)?;
-        for (tag, id) in wanted
-            .iter()
-            .filter(|it| !held.contains(it.0) && present.contains(*it.1))
-        {
-            client.run(&["tag", &reference(id), tag])?;
+    /// There, the `containers` of the projects hold their images.
+    pub(super) fn hold_on_primary(&self, stack: &Stack, containers: &[Container]) -> Result<()> {
+        let (holds, wanted) = (Holds::of(stack)?, self.image_ids());
+        let mut tagged = wanted.clone();
+        match self.store.is_containerd {
+            true => wanted.iter().try_for_each(|image| holds.add_tag(image))?,
+            false => tagged.retain(|image| containers.iter().all(|user| user.image_id() != image)),
         }
-        // Until then, an operator may choose the earlier images after a failover.
-        if self.removed.is_empty() && wanted.values().all(|it| present.contains(*it)) {
-            release_images(client, held.iter().filter(|it| !wanted.contains_key(*it)));
+        if self.removed.is_empty() {
+            holds.release_tags(&tagged);
+            holds.release_containers(&BTreeSet::new(), &wanted);
         }
         Ok(())
-    }
-}
-
-pub(super) fn held_images(stack: &Stack) -> Result<BTreeSet<String>> {
-    let mut tags = stack
-        .client()
-        .list(&["images", "--format", "{{.Repository}}:{{.Tag}}"])?;
-    tags.retain(|it| {
-        it.starts_with(&format!("{REPOSITORY}:")) && it.ends_with(&format!(".{}", stack.module))
-    });
-    Ok(tags)
-}
-
-/// An image stays if it has another tag or a container.
-pub(super) fn release_images<'a>(client: Client, tags: impl IntoIterator<Item = &'a String>) {
-    for tag in tags {
-        let _ = client.run(&["rmi", tag]);
     }
 }

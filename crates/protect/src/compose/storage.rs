@@ -1,5 +1,6 @@
 //! What each mount and file of the containers needs in order to survive a failover. The plan and the status share these rules.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Read as _;
@@ -12,7 +13,7 @@ use super::record::{Record, by_name};
 use super::{Stack, layer, sources};
 use crate::coverage::{self, Addition, Coverage};
 use crate::discovery::is_shared;
-use crate::{Error, Result, paths, tree};
+use crate::{Error, Result, paths, processes, tree};
 
 /// Containers read these to use or to monitor their server.
 const OF_SERVER: [&str; 8] = [
@@ -258,6 +259,45 @@ pub(crate) fn layer_data(
     Ok(found)
 }
 
+/// The single files that a container has `written` or has open for that, each with a sentence. They are only copied, a minute after their
+/// last change.
+pub(crate) fn changed_files(
+    storage: &Storage,
+    containers: &[Container],
+    written: &BTreeSet<PathBuf>,
+) -> Vec<(PathBuf, String)> {
+    let (processes, mut found) = (LazyCell::new(processes::all), Vec::new());
+    for container in containers.iter().filter(|container| container.is_active()) {
+        for Mount {
+            source,
+            is_writable,
+            ..
+        } in container.mounts()
+        {
+            let is_open = || {
+                let mut own = processes
+                    .iter()
+                    .filter(|process| process.control_groups().contains(container.id()));
+                own.any(|process| process.can_write_to(&source))
+            };
+            if is_writable
+                && matches!(storage.paths.get(&source), Some((Need::Copy, _)))
+                && !storage.obstacles.contains_key(&source)
+                && !paths::is_expendable(&source)
+                && (written.contains(&real(&source)) || is_open())
+            {
+                let why = format!(
+                    "{} writes to {}, which it mounts as a single file, and only a directory can be replicated",
+                    container.name(),
+                    source.display()
+                );
+                found.push((source, why));
+            }
+        }
+    }
+    found
+}
+
 /// A sentence for each of the `others` that shares a network with the `own` containers. One of another module counts also while it is
 /// stopped, because it then runs on the other server.
 pub(crate) fn neighbours(
@@ -298,9 +338,11 @@ pub(super) fn unprotected(
     stack: &Stack,
     record: &Record,
     containers: &[Container],
+    written: &BTreeSet<PathBuf>,
 ) -> Result<Option<Error>> {
     let (module, matching) = (&stack.module, &stack.coverage.matching);
     let storage = Storage::of(record, containers, &stack.coverage);
+    let changed = changed_files(&storage, containers, written);
     let (mut reasons, mut additions) = (Vec::new(), Vec::new());
     for (path, (need, why)) in storage.paths {
         let path = real(&path);
@@ -321,6 +363,7 @@ pub(super) fn unprotected(
     let (paths, further): (Vec<_>, Vec<_>) = storage
         .obstacles
         .into_iter()
+        .chain(changed)
         .chain(layer_data(stack, record, containers)?)
         .unzip();
     if options.is_empty() {

@@ -147,6 +147,13 @@ impl Containers {
         self.own.iter().any(|it| groups.contains(it.id()))
     }
 
+    /// The names by which the watcher knows them.
+    pub(super) fn owners(&self) -> impl Iterator<Item = String> {
+        self.own
+            .iter()
+            .map(|container| crate::connections::of_container(container.id()))
+    }
+
     /// The TCP ports that they publish.
     pub(super) fn ports(&self) -> Vec<u16> {
         let all = self.own.iter().flat_map(Container::ports);
@@ -311,6 +318,9 @@ impl Containers {
         found
             .listeners
             .extend(crate::processes::listeners(processes));
+        for (_, why) in storage::changed_files(&self.storage, &self.own, &BTreeSet::new()) {
+            found.risks.push(why + "; mount its directory instead");
+        }
         for (path, why) in storage::layer_data(&self.stack, &self.record, &self.own)? {
             found.risks.push(format!(
                 "{why}, so a failover loses it; to accept that, add {}",
@@ -340,6 +350,13 @@ impl Containers {
         let finding = jobs::finding(&self.stack.module, &left);
         found.risks.extend(
             finding.map(|finding| format!("{}; afterwards, run: {}", finding.why, finding.next)),
+        );
+        found.risks.extend(
+            (crate::selinux::is_enforcing() && self.own.iter().any(Container::has_private_label))
+                .then(|| {
+                    "SELinux then lets any container use a directory with `:Z`, if it mounts it"
+                        .to_owned()
+                }),
         );
         let unchecked = Vec::from_iter(
             active()

@@ -1,4 +1,4 @@
-//! The LAN of a system's address, as this server sees it.
+//! The LAN of a module's address, as this server sees it.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -24,11 +24,11 @@ const SETTINGS: [&str; 6] = [
 
 /// The interface of this server on which an address belongs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Lan {
+pub(crate) struct Lan {
     pub(super) interface: String,
     pub(super) prefix_length: u8,
     /// Another address of this server in that subnet.
-    pub(super) host: Option<Ipv4Addr>,
+    pub(crate) host: Option<Ipv4Addr>,
     /// Whether this server has the address itself, other than as a virtual IP.
     pub(super) is_configured: bool,
     /// The same, but only for a limited time, as from DHCP.
@@ -129,6 +129,12 @@ impl Lan {
         })
     }
 
+    /// `None` unless this server has `address` itself.
+    pub(crate) fn with(address: Ipv4Addr) -> Result<Option<Lan>> {
+        let lan = Lan::among(&ip::<Vec<Link>>(&["address"])?, address);
+        Ok(lan.filter(|lan| lan.is_configured))
+    }
+
     fn among(links: &[Link], address: Ipv4Addr) -> Option<Lan> {
         let contains = |own: &&Address| {
             own.prefixlen < 32
@@ -184,10 +190,11 @@ impl Lan {
         Ok(routes.into_iter().map(arguments).collect())
     }
 
-    /// Fails with the steps that remain before this server can give `address` to its system. None of them drops an address.
-    pub(super) fn require_movable(
+    /// Fails with the steps that remain before this server can give `address` to its `workload`. None of them drops an address.
+    pub(crate) fn require_movable(
         &self,
         address: Ipv4Addr,
+        workload: &str,
         server: &str,
         is_of_cluster: bool,
     ) -> Result<()> {
@@ -217,13 +224,13 @@ impl Lan {
             return Ok(());
         }
         Err(Error::new(
-            format!("the host needs another address before its system can keep {address}"),
+            format!("the host needs another address before its {workload} can keep {address}"),
             format!("{}; then repeat the command", steps.join("; ")),
         ))
     }
 
     /// Takes `address` from this server, which keeps its other addresses and its routes.
-    pub(super) fn remove(&self, address: Ipv4Addr) -> Result<()> {
+    pub(crate) fn remove(&self, address: Ipv4Addr) -> Result<()> {
         let setting = Path::new("/proc/sys/net/ipv4/conf")
             .join(&self.interface)
             .join("promote_secondaries");
@@ -238,7 +245,7 @@ impl Lan {
     }
 
     /// The reverse of [`Lan::remove`], until the next boot.
-    pub(super) fn restore(&self, address: Ipv4Addr) -> Result<()> {
+    pub(crate) fn restore(&self, address: Ipv4Addr) -> Result<()> {
         self.change("replace", address)
     }
 

@@ -114,6 +114,7 @@ impl ObserveSystem {
         };
         let state = StackState {
             redis_remedy: None,
+            unchecked: Vec::new(),
             verdict,
             ports,
             parts: runtime::kernel_modules(&self.system.root()),

@@ -110,7 +110,7 @@ impl PlanSystem {
         let (lan, files) = (&server.lan, &server.files);
         if lan.is_configured {
             let is_of_cluster = self.cluster_addresses.contains(&self.address.into());
-            lan.require_movable(self.address, &self.server, is_of_cluster)?;
+            lan.require_movable(self.address, "system", &self.server, is_of_cluster)?;
         }
         for interface in network::interfaces_with(&self.cluster_addresses)? {
             require_no_tunnel(&server.census, &interface)?;

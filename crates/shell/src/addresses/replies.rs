@@ -5,8 +5,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use farm_filter::ReplySource;
+use parking_lot::Mutex;
 
 use crate::cgroup::mounted_hierarchy;
+
+/// Why the kernel has refused the programs at the last attempt.
+static FAILURE: Mutex<Option<String>> = Mutex::new(None);
 
 /// Holds a [`ReplySource`] as soon as the kernel has loaded it.
 pub struct UdpReplies {
@@ -14,18 +18,27 @@ pub struct UdpReplies {
 }
 
 impl UdpReplies {
-    /// A failure is only logged, because the address works for everything else.
+    /// Why UDP replies may come from another address than a virtual IP.
+    pub fn failure() -> Option<String> {
+        FAILURE.lock().clone()
+    }
+
+    /// A failure stops nothing, because the address works for everything else.
     pub fn of(address: IpAddr) -> UdpReplies {
         let source = Arc::new(OnceLock::new());
         let warn = move |error: io::Error| {
             let error = format!("{:#}", anyhow::Error::new(error));
             tracing::warn!(%address, error, "UDP services reply from this address only if they bind to it");
+            *FAILURE.lock() = Some(format!("the kernel has refused an eBPF program: {error}"));
         };
         let slot = Arc::clone(&source);
         let load = move || {
             let hierarchy = mounted_hierarchy().map_err(io::Error::other);
             match hierarchy.and_then(|hierarchy| ReplySource::new(hierarchy, address)) {
-                Ok(loaded) => drop(slot.set(loaded)),
+                Ok(loaded) => {
+                    *FAILURE.lock() = None;
+                    drop(slot.set(loaded));
+                }
                 Err(error) => warn(error),
             }
         };

@@ -196,7 +196,7 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
         .as_ref()
         .is_some_and(|it| !it.rfs.directories.is_empty());
     ModuleProbes {
-        application: application_result(report),
+        application: with_containers(member, module, report, run),
         service: match service {
             Some((_, probes)) if is_fresh => Some(probes),
             Some(_) => Some(unknown("the probes do not finish")),
@@ -228,6 +228,26 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
             .is_some_and(|it| it.matching.follows),
         is_failover_off: report.service.as_ref().is_some_and(|it| !it.failover),
     }
+}
+
+/// An engine confirms only the containers that have a health check, and a port only one of them.
+fn with_containers(
+    member: &Member,
+    module: &ModuleName,
+    report: &Report,
+    run: Option<Run>,
+) -> Option<ProbeResult> {
+    let result = application_result(report)?;
+    let entry = member
+        .probes
+        .stack(module, run.map(|run| run.started_unix_ms));
+    let state = entry.and_then(|entry| entry.found.ok());
+    let unchecked = state.map_or(Vec::new(), |state| state.unchecked);
+    Some(application::with_containers(
+        result,
+        &report.checkers,
+        &unchecked,
+    ))
 }
 
 fn application_result(report: &Report) -> Option<ProbeResult> {

@@ -105,6 +105,30 @@ pub fn evaluate(
     }
 }
 
+/// Withdraws a confirmation while some containers are `unchecked`, unless a test or a program speaks for all.
+pub fn with_containers(
+    result: ProbeResult,
+    checkers: &[Checker],
+    unchecked: &[String],
+) -> ProbeResult {
+    let speaks_for_all =
+        |checker: &Checker| matches!(checker.probe, Probe::Test(_) | Probe::Custom { .. });
+    match unchecked {
+        [first, others @ ..]
+            if result.outcome() == Confirmed && !checkers.iter().any(speaks_for_all) =>
+        {
+            let names = match others.len() {
+                0 => format!("{first} has"),
+                count => format!("{first} and {count} more have"),
+            };
+            NotChecked.with(format!(
+                "{names} no health check; add a test with `skcli module add --test`"
+            ))
+        }
+        _ => result,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -139,6 +163,24 @@ mod tests {
             resources.show(&checkers[0].resource, state, "");
             let result = evaluate(&configuration, checkers, &resources.snapshot());
             assert_eq!(result.outcome(), expected, "{checker} {state}");
+        }
+    }
+
+    #[test]
+    fn regression_one_health_check_does_not_confirm_all_containers() {
+        let text = r#"<safe><service mode="light"><user/><check><test with="true"/></check></service></safe>"#;
+        let test = Configuration::parse(text).unwrap().0.watching.checkers;
+        let web = ["web".to_owned()];
+        for (found, checkers, unchecked, expected) in [
+            (Confirmed, &[][..], &web[..], NotChecked),
+            (Confirmed, &[], &[], Confirmed),
+            (Confirmed, &test, &web, Confirmed),
+            (Failed, &[], &web, Failed),
+        ] {
+            assert_eq!(
+                with_containers(found.with(""), checkers, unchecked).outcome(),
+                expected
+            );
         }
     }
 

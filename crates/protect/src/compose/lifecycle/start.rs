@@ -82,6 +82,9 @@ impl<'a> Start<'a> {
         let (client, resources) = (self.client, &self.record.resources);
         resources.create_volumes(client, &[])?;
         let (networks, present) = (resources.create_networks(self.stack)?, by_name(&containers));
+        self.log.extend(networks.renumbered.iter().map(|name| {
+            format!("warning: the network {name} has another subnet on this server; if rules depend on it, name it in the Compose file")
+        }));
         let (order, mut kept) = (self.record.start_order().concat(), BTreeMap::new());
         for name in &order {
             let entry = &self.record.containers[name];

@@ -57,11 +57,20 @@ pub(in crate::services) async fn supply(
         stack,
         needs,
         is_dry_run: false,
+        pulls: false,
     };
-    let missing = async || {
-        task::run(member, standby, what, request.clone())
-            .await
-            .map(|it| it.missing)
+    let missing = async |pulls| {
+        task::run(
+            member,
+            standby,
+            what,
+            PrepareStandby {
+                pulls,
+                ..request.clone()
+            },
+        )
+        .await
+        .map(|it| it.missing)
     };
     let failed = |image: &Image, why: &str| {
         Refusal::failed(
@@ -70,11 +79,11 @@ pub(in crate::services) async fn supply(
         )
         .next(format!("{} system df", client.0.name()))
     };
-    if missing().await?.is_empty() {
+    if missing(false).await?.is_empty() {
         return Ok(());
     }
     let _turn = TRANSFER.lock().await;
-    for image in missing().await? {
+    for image in missing(false).await? {
         send(member, standby, client, &image)
             .await
             .map_err(|it| failed(&image, &it))?;
@@ -85,10 +94,10 @@ pub(in crate::services) async fn supply(
             "copied an image"
         );
     }
-    missing().await?.first().map_or(Ok(()), |it| {
+    missing(true).await?.first().map_or(Ok(()), |it| {
         Err(failed(
             it,
-            "it has another digest there; install the same version of the engine",
+            "it has arrived without its layers or with another digest, and could not be pulled there; build or pull it again here, with the same version of the engine on both servers",
         ))
     })
 }

@@ -61,6 +61,7 @@ impl Order {
         let member = &self.cluster.member;
         let servers = [member.id()].into_iter().chain(others.iter().copied());
         InstallRequest {
+            takes_address: false,
             module: self.request.module.clone(),
             package: package.into(),
             servers: servers.map(|server| member.name_of(server)).collect(),
@@ -81,7 +82,13 @@ pub(super) fn risk_of_one_voter(member: &Member) -> Option<String> {
     ))
 }
 
-pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &str) -> Vec<String> {
+/// A brief plan has the same paths in fewer lines, without their reasons.
+pub(super) fn findings(
+    found: &Application,
+    address: Option<IpAddr>,
+    module: &str,
+    is_brief: bool,
+) -> Vec<String> {
     let kind = if found.is_farm {
         "content"
     } else {
@@ -98,16 +105,26 @@ pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &st
             joined(&found.needs.names)
         )
     }));
-    lines.extend(
-        found
-            .replicated
-            .iter()
-            .map(|(path, why)| format!("{kind}: {} ({why})", path.display())),
-    );
+    if is_brief && found.replicated.len() > 1 {
+        lines.push(format!(
+            "{kind}: {}",
+            joined(found.replicated.keys().map(|path| path.display()))
+        ));
+    } else {
+        let replicated = found.replicated.iter();
+        lines.extend(replicated.map(|(path, why)| format!("{kind}: {} ({why})", path.display())));
+    }
     for (label, places) in [("compared", &found.compared), ("local", &found.local)] {
         let mut by_reason = BTreeMap::<_, Vec<_>>::new();
         for (path, why) in places {
             by_reason.entry(why).or_default().push(path.display());
+        }
+        if is_brief && by_reason.len() > 1 {
+            lines.push(format!(
+                "{label}: {}",
+                joined(places.keys().map(|path| path.display()))
+            ));
+            continue;
         }
         lines.extend(
             by_reason
@@ -115,10 +132,11 @@ pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &st
                 .map(|(why, paths)| format!("{label}: {} ({why})", joined(paths))),
         );
     }
-    lines.extend(found.matching.required.iter().map(|program| {
+    let required = &found.matching.required;
+    lines.extend((!required.is_empty()).then(|| {
         format!(
-            "local: {} (a program that is too large to compare; update it on both servers)",
-            program.display()
+            "local: {} (a program that is too large to copy; update it on both servers)",
+            joined(required.iter().map(|program| program.display()))
         )
     }));
     let open = found
@@ -143,12 +161,12 @@ pub(super) fn findings(found: &Application, address: Option<IpAddr>, module: &st
             joined(probes.chain(found.test.iter().map(|_| "your test".to_owned()))),
         ),
     ];
-    lines.extend(
-        lists
-            .iter()
-            .filter(|(_, list)| !list.is_empty())
-            .map(|(label, list)| format!("{label}: {list}")),
-    );
+    for group in [&lists[..2], &lists[2..]] {
+        let filled = group.iter().filter(|(_, list)| !list.is_empty());
+        let group = Vec::from_iter(filled.map(|(label, list)| format!("{label}: {list}")));
+        let width = if is_brief { lists.len() } else { 1 };
+        lines.extend(group.chunks(width).map(|parts| parts.join("; ")));
+    }
     lines.extend(found.host_name.iter().map(|(name, why)| format!("host name: {name} on both servers ({why}); run its tools with: skcli module exec {module} -- COMMAND")));
     lines.extend(found.matching.has_logins.then(|| "logins: those of Unix users follow, and work for all services of the standby; to prevent that, add --logins off".to_owned()));
     lines.extend(

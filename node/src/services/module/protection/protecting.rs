@@ -252,7 +252,7 @@ impl Order {
             );
             return carry_out(
                 runner,
-                mirrors::report(self, &state.name_of(standby.server)),
+                mirrors::report(self, &state.name_of(standby.server), None),
             )
             .await;
         }

@@ -49,7 +49,10 @@ pub(crate) async fn install(
         both_have_files = planned::check(&member, WHAT, &needs, &servers).await?;
         needs.directories.clear();
     }
-    let in_use = preflight::check_everywhere(&member, WHAT, &needs, &servers).await?;
+    let in_use = match request.takes_address {
+        true => preflight::check_with_own_address(&member, WHAT, needs, &servers).await?,
+        false => preflight::check_everywhere(&member, WHAT, &needs, &servers).await?,
+    };
     let findings = readiness::notices(&member, &request.module, &package, &servers).await;
     let notices = package.notices().iter().map(ToString::to_string);
     let notices = notices

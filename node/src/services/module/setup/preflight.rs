@@ -42,6 +42,20 @@ pub(super) async fn check_everywhere(
     Ok(notices)
 }
 
+/// As [`check_everywhere`], while this server still has the virtual IP itself. So it is no news that the address is in use.
+pub(super) async fn check_with_own_address(
+    member: &Arc<Member>,
+    what: &str,
+    mut request: CheckModuleRequest,
+    servers: &[ServerId],
+) -> Result<BTreeSet<String>, Refusal> {
+    for server in servers.iter().filter(|server| **server != member.id()) {
+        check_there(member, what, &request, *server).await?;
+    }
+    request.addresses.clear();
+    check_everywhere(member, what, &request, servers).await
+}
+
 /// Makes another member check itself.
 pub(super) async fn check_there(
     member: &Arc<Member>,

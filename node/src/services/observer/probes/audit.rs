@@ -27,6 +27,7 @@ use crate::services::module::protection::logins;
 use crate::services::observer::checked::AGE_MAX;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
+use crate::shell::addresses::UdpReplies;
 use crate::shell::open_files::footprint::PLACES_MAX;
 
 const WHAT: &str = "the settings were not compared";
@@ -256,6 +257,11 @@ impl Round {
             result: Some(Failed.with(it.why)),
             next: it.next,
         });
+        if let Some(why) = UdpReplies::failure().filter(|_| ours.has_open_udp_port) {
+            result.incomplete = Some(Unknown.with(format!(
+                "UDP replies may not come from the virtual IP unless the application binds to it, because {why}"
+            )));
+        }
         let mut additions = ours.unprotected.clone();
         self.memory.needs_standby =
             matching.follows || matching.has_logins || !ours.opened.paths().is_empty();
@@ -275,13 +281,16 @@ impl Round {
                 .opened
                 .shortfall(&theirs.opened, &self.request.coverage);
             additions.extend(shortfall.additions);
-            result.uninstalled = shortfall
+            let differing = || ours.builds.differing(&theirs.builds);
+            let missing = shortfall
                 .uninstalled
                 .iter()
-                .take(PLACES_MAX)
-                .map(|it| it.display().to_string())
-                .collect();
-            self.memory.missing = shortfall.files.into_iter().take(MISSING_MAX).collect();
+                .map(|path| path.display().to_string());
+            let other_builds =
+                differing().map(|path| format!("the same build of {}", path.display()));
+            result.uninstalled = missing.chain(other_builds).take(PLACES_MAX).collect();
+            let files = shortfall.files.into_iter().chain(differing().cloned());
+            self.memory.missing = files.take(MISSING_MAX).collect();
             if matching.has_logins {
                 result.differing_logins =
                     logins::copy(&member, [member.id(), standby], Occasion::Routine).await?;

@@ -474,7 +474,7 @@ impl Prober {
         if let Ok(activity) = &activity {
             let published = ContainerCheck::ports(subject, self.run);
             let ends = Ends {
-                units: &units,
+                units: &[units, ContainerCheck::owners(subject, self.run)].concat(),
                 published: &Vec::from_iter(published.iter().map(SocketAddr::port)),
                 virtual_ips: &virtual_ips(&subject.member),
             };

@@ -4,6 +4,7 @@ mod images;
 mod processors;
 mod settings;
 mod sidecars;
+mod standby;
 mod stops;
 mod surroundings;
 

@@ -48,7 +48,7 @@ fn bad_input_changes_nothing() {
         );
     }
     for (address, text) in [
-        ("10.77.1.1", "in use"),
+        ("10.77.1.1", "needs another address"),
         ("10.77.1.200", "in use"),
         ("10.77.1.100/24", "not an IP address"),
     ] {

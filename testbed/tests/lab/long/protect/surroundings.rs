@@ -200,3 +200,72 @@ fn a_gateway_keeps_its_replies_and_the_settings_of_its_host() {
     pair.cut("s1");
     pair.wait_echo("10.77.1.100");
 }
+
+/// It listens only at the address of its server, asks another service for each page, and reads a setting through a link.
+const KIOSK: &str = r#"mkdir -p /opt/kiosk /var/lib/kiosk /etc/web/{available,enabled}; echo 1 >/var/lib/kiosk/sales
+cat >/opt/kiosk/server.py <<'END'
+import glob, http.server, os, socket, subprocess
+class Page(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path == "/all":
+            socket.create_connection(("127.0.0.1", 8099)).close()
+            subprocess.Popen(["/usr/local/lib/print/label", "1d"])
+            [open(path).read() for path in glob.glob("/etc/web/enabled/*")]
+        self.send_response(200); self.end_headers(); self.wfile.write(b"kiosk")
+http.server.HTTPServer(("10.77.1.1", 8080), Page).serve_forever()
+END
+printf '[Service]\nStateDirectory=kiosk\nExecStart=python3 /opt/kiosk/server.py\n' >/etc/systemd/system/kiosk.service
+printf '[Service]\nExecStart=python3 -m http.server -d /tmp 8099\n' >/etc/systemd/system/rates.service; systemctl start kiosk rates"#;
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_service_keeps_the_address_of_its_server_and_shows_what_it_uses_briefly() {
+    let pair = Pair::boot(Image::Whole, "postgresql apache2", KIOSK);
+    let protect = "skcli protect kiosk --address 10.77.1.1 --yes";
+    pair.fails("s1", protect, "ip address add NEW/24 dev lan1");
+    pair.run(
+        "s1",
+        "ip address add 10.77.1.11/24 dev lan1; skcli cluster set s1 --address 10.77.1.11
+        sed -i s,10.77.1.1/,10.77.1.11/, /etc/network/interfaces.d/lans",
+    );
+    pair.wait_healthy();
+    let serves = "curl -fsm 2 10.77.1.1:8080 | grep kiosk";
+
+    // It refuses to start on a mirror, so the address returns to the server.
+    pair.run("s1", r"printf '[Service]\nExecStartPre=sh -c \x27! mountpoint /var/lib/kiosk\x27\n' >>/etc/systemd/system/kiosk.service; systemctl daemon-reload");
+    pair.fails("s1", protect, "has 10.77.1.1 only until its next boot");
+    pair.until("s2", serves);
+    pair.run(
+        "s1",
+        "sed -i /mountpoint/d /etc/systemd/system/kiosk.service; systemctl daemon-reload",
+    );
+    let plan = pair.run(
+        "s1",
+        &protect.replace("--yes", "--dry-run --replace-standby"),
+    );
+    assert!(
+        plan.lines().count() <= 24 && plan.contains("s1 remains at 10.77.1.11"),
+        "{plan}"
+    );
+    pair.run("s1", &format!("{protect} --replace-standby"));
+    pair.until("s2", serves);
+    pair.wait_healthy();
+
+    pair.on_both("mkdir -p /etc/web/{available,enabled}; echo on >/etc/web/available/front; install -D /bin/sleep /usr/local/lib/print/label");
+    pair.run("s1", "ln -s ../available/front /etc/web/enabled; echo >>/usr/local/lib/print/label; curl -fsm 5 10.77.1.1:8080/all");
+    pair.wait_reported(
+        "s1",
+        "kiosk.service connects to rates.service at 127.0.0.1:8099",
+    );
+    pair.wait_reported("s1", "the same build of /usr/local/lib/print/label");
+    pair.run("s1", "systemctl stop rates");
+    pair.run("s2", "echo >>/usr/local/lib/print/label");
+    pair.follow_advice("s1", "/etc/web/enabled/front");
+    pair.wait_healthy();
+
+    pair.cut("s1");
+    pair.until("s2", &format!("test -L /etc/web/enabled/front && {serves}"));
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.run("s1", serves);
+}

@@ -143,15 +143,19 @@ async fn require_unused_on(
     found: &Application,
 ) -> Result<(), Refusal> {
     let surveys = renewed_everywhere(member).await;
-    let survey = surveys
-        .get(&standby)
-        .and_then(|all| all.modules.get(module));
+    let name = member.name_of(standby);
+    let Some(all) = surveys.get(&standby) else {
+        let why = format!("{name} has not reported which services {module} has used there");
+        return Err(
+            Refusal::not_now(WHAT, why).next("skcli cluster check    # then repeat the command")
+        );
+    };
+    let survey = all.modules.get(module);
     let mut used = survey.iter().flat_map(|survey| &survey.addable_units);
     let Some(unit) = used.find(|unit| found.guarded.contains(unit) && !found.replicated.is_empty())
     else {
         return Ok(());
     };
-    let name = member.name_of(standby);
     let why = format!("{module} has used {unit} on {name}, which may have the data to keep");
     Err(Refusal::not_now(WHAT, why).next(format!(
         "skcli module switchover {module} --wait 300    # then repeat the command on {name}; to keep the data of this server, stop and disable the unit there instead"
@@ -216,8 +220,8 @@ impl Preparation {
         found: &Application,
     ) -> Plan {
         let (module, address) = (&request.module, new.addresses().first().copied());
-        let steps = standby_steps(found, &self.adjustment, None, &self.data, module);
-        let mut lines = Plan::from_iter(proposal::findings(found, address, module));
+        let steps = standby_steps(found, &self.adjustment, None, &self.data, module, false);
+        let mut lines = Plan::from_iter(proposal::findings(found, address, module, false));
         lines.extend(steps.into_iter().map(super::line_of(request)));
         lines.extend(risks(found, &self.adjustment, address));
         lines.extend(

@@ -29,7 +29,7 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
     if member.state().farm(&order.cluster.module).is_none() {
         proposal::require_free(member, package.configuration()).await?;
     }
-    let mut plan = Plan::from_iter(proposal::findings(&found, order.address, module));
+    let mut plan = Plan::from_iter(proposal::findings(&found, order.address, module, false));
     plan.push(format!("source: {here}; change settings and content there, and the other servers follow one at a time"));
     let (rollout, mut targets) = (
         order.cluster.rollout(package.configuration(), member.id()),

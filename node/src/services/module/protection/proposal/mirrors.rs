@@ -1,15 +1,16 @@
 //! The proposal that protects units and Compose projects as a mirror.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::plan::{Line, Plan};
-use api::v1::ProtectRequest;
+use api::v1::{InstallRequest, ProtectRequest};
 use consensus::state::ServerId;
 use module::Configuration;
 use operations::{Preparation, Target, journal_of};
 use protect::accounts::Renumber;
+use protect::address::PlanAddress;
 use protect::application::{Application, Reach};
 use protect::compose::Stack;
 use protect::compose::standby::{PrepareStandby, Prepared};
@@ -32,6 +33,9 @@ use crate::member::Member;
 use crate::services::observer::readiness::matching;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
+
+/// With its question, a plan then fits a terminal of 24 lines.
+const PLAN_LINES_MAX: usize = 23;
 
 pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal> {
     let (member, request) = (&order.cluster.member, &order.request);
@@ -64,7 +68,10 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
     }
     let (bytes, package) = proposal::pack(&application.configuration(order.address))?;
     let configuration = package.configuration();
-    proposal::require_free(member, package.configuration()).await?;
+    let remaining = plan_address(member, order.address).await?;
+    if remaining.is_none() {
+        proposal::require_free(member, configuration).await?;
+    }
     let stack = Stack::of(&request.module, configuration);
     let engine = match &stack {
         Some(stack) => Some(check_engine(member, standby, stack, &application, request).await?),
@@ -102,24 +109,48 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
             "run the command on {name} to protect that data, or repeat it with --replace-standby"
         )));
     }
-    let mut plan = Plan::from_iter(proposal::findings(
-        &application,
-        order.address,
-        &request.module,
-    ));
-    if request.dry_run {
-        plan.extend(coverage::plan_lines(
-            coverage::unprotected(member, servers, configuration).await,
-        ));
-    }
+    let unprotected = match request.dry_run {
+        true => coverage::unprotected(member, servers, configuration).await,
+        false => Ok(Vec::new()),
+    };
+    let mut of_logins = Vec::new();
     if request.dry_run && application.matching.has_logins {
         let people = logins::plan(member, servers, Occasion::Start).await?;
-        plan.extend(logins::steps(&people, name).into_iter().map(Line::step));
+        of_logins = logins::steps(&people, name);
         application.risks.extend(logins::risk(&people, name));
     }
-    let steps = standby_steps(&application, &adjustment, engine, &data, &request.module);
-    plan.extend(steps.into_iter().map(Line::step));
-    plan.extend(own_steps(&application, &adjustment, &request.module));
+    let (risks, module) = (
+        risks(&application, &adjustment, order.address),
+        &request.module,
+    );
+    let taking = order.address.zip(remaining).map(|(address, remaining)| {
+        format!(
+            "{address} becomes the virtual IP, and {} remains at {remaining}",
+            member.name()
+        )
+    });
+    let plan = |is_brief| {
+        let mut plan = Plan::from_iter(proposal::findings(
+            &application,
+            order.address,
+            module,
+            is_brief,
+        ));
+        plan.extend(coverage::plan_lines(&unprotected, is_brief));
+        let steps = standby_steps(
+            &application,
+            &adjustment,
+            engine.as_ref(),
+            &data,
+            module,
+            is_brief,
+        );
+        let steps = of_logins.iter().cloned().chain(steps).chain(taking.clone());
+        plan.extend(steps.map(Line::step));
+        plan.extend(own_steps(&application, &adjustment, module));
+        plan
+    };
+    let plan = plan(plan(false).lines.len() + risks.len() > PLAN_LINES_MAX);
     // The compared files may grow, because any client or the plan's own probe can make the application read another. The standby saves its own.
     let stopped = (
         accounts.on_primary.len(),
@@ -142,14 +173,20 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
             "{:?}",
             (&application.units, application.replicated.keys(), stopped)
         ),
-        steps: Step::PROTECT,
+        steps: match remaining {
+            Some(_) => Step::PROTECT_BY_ADOPTION,
+            None => Step::PROTECT,
+        },
         report: Report {
-            risks: risks(&application, &adjustment, order.address),
-            ..report(order, name)
+            risks,
+            ..report(order, name, remaining)
         },
         preparation: Preparation {
             exceptions: Default::default(),
-            installation: order.installation(bytes, &[standby]),
+            installation: InstallRequest {
+                takes_address: remaining.is_some(),
+                ..order.installation(bytes, &[standby])
+            },
             application,
             stack,
             renumber: Some(renumber),
@@ -162,22 +199,52 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
     })
 }
 
-/// Without risks.
-pub(in super::super) fn report(order: &Order, standby: &str) -> Report {
+/// The address at which this server remains, if it has `address` itself and can give it up.
+async fn plan_address(
+    member: &Member,
+    address: Option<IpAddr>,
+) -> Result<Option<Ipv4Addr>, Refusal> {
+    let Some(IpAddr::V4(address)) = address else {
+        return Ok(None);
+    };
+    let state = member.state();
+    let own = state.members.get(&member.id()).into_iter();
+    let wanted = PlanAddress {
+        address,
+        server: member.name().to_string(),
+        cluster_addresses: own
+            .flat_map(|own| &own.addresses)
+            .map(SocketAddr::ip)
+            .collect(),
+    };
+    task::run(member, member.id(), WHAT, wanted).await
+}
+
+/// Without risks. `remaining` is the result of [`plan_address`].
+pub(in super::super) fn report(
+    order: &Order,
+    standby: &str,
+    remaining: Option<Ipv4Addr>,
+) -> Report {
     let (server, module) = (order.cluster.member.name(), &order.cluster.module);
     let mut done = Plan::from_iter([format!(
         "the application runs on {server} as module {module}, and {standby} is its standby"
     )]);
-    done.extend(
-        order
-            .address
-            .map(|address| format!("point its clients to {address}")),
-    );
+    done.extend(order.address.map(|address| match remaining {
+        Some(remaining) => format!("its clients keep {address}; log in to {server} at {remaining}"),
+        None => format!("point its clients to {address}"),
+    }));
+    let restored = order.address.zip(remaining).map(|(address, _)| {
+        format!("; {server} has {address} only until its next boot, unless you put it back into its network settings")
+    });
     Report {
         done,
         risks: Vec::new(),
         undone: "the application did not start as a module, and was restarted as before",
-        remains: format!("its units stay blocked on {standby}"),
+        remains: format!(
+            "its units stay blocked on {standby}{}",
+            restored.unwrap_or_default()
+        ),
         diagnosis: Some(journal_of(&order.request.units)),
     }
 }
@@ -185,9 +252,10 @@ pub(in super::super) fn report(order: &Order, standby: &str) -> Report {
 pub(in super::super) fn standby_steps(
     application: &Application,
     adjustment: &Adjustment,
-    engine: Option<Prepared>,
+    engine: Option<&Prepared>,
     data: &[OwnData],
     module: &str,
+    is_brief: bool,
 ) -> Vec<String> {
     let (source, name) = (&adjustment.source.name, &adjustment.target.name);
     let mut steps = Vec::from_iter((!application.units.is_empty()).then(|| {
@@ -207,7 +275,14 @@ pub(in super::super) fn standby_steps(
             .map(|image| format!("image {} ({})", image.name, size(image.bytes)));
         steps.extend(step(name, images, &format!("copied from {source}")));
     }
-    steps.extend(renamings(name, data));
+    let renamed = data.iter().filter(|own| own.saved_as.is_some());
+    match is_brief && renamed.clone().count() > 1 {
+        true => {
+            let renamed = renamed.map(|own| own.path.display().to_string());
+            steps.extend(step(name, renamed, "renamed to DIRECTORY.sidekick-saved-N"));
+        }
+        false => steps.extend(renamings(name, data)),
+    }
     let mounted = data.iter().filter(|own| own.saved_as.is_none());
     let mounted = mounted.map(|own| own.path.display().to_string());
     steps.extend(step(
@@ -289,6 +364,7 @@ async fn check_engine(
         stack: stack.clone(),
         needs: application.needs.clone(),
         is_dry_run: true,
+        pulls: false,
     };
     let found = task::run(member, standby, WHAT, check).await?;
     if !found.containers.is_empty() && !request.replace_standby {

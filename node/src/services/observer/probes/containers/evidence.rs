@@ -9,9 +9,11 @@ use api::peer::v1::{AdvisedResult, ContainerProbes, ProbeOutcome};
 use protect::compose::Stack;
 use protect::compose::observation::{AuditStack, FindNeeds, StackState};
 use protect::compose::verdict::Verdict;
+use protect::connections::of_container;
 use protect::system::runtime::CheckSystemHost;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
+use watcher::Query;
 
 use super::Subject;
 use crate::agent::Report;
@@ -19,6 +21,7 @@ use crate::modules::probe_table::Run;
 use crate::services::module::protection::containers::supply;
 use crate::services::observer::checked::AGE_MAX;
 use crate::services::rpc::task;
+use crate::shell::open_files::watcher::activity;
 
 const WHAT: &str = "could not check the containers";
 pub(in super::super) const EVERYTHING_REPLICATED: &str =
@@ -113,6 +116,14 @@ impl ContainerCheck {
         state_of(subject, run)
             .map(|it| it.ports)
             .unwrap_or_default()
+    }
+
+    /// The names by which the watcher knows the containers.
+    pub(in super::super) fn owners(subject: &Subject, run: Run) -> Vec<String> {
+        let parts = state_of(subject, run)
+            .into_iter()
+            .flat_map(|state| state.parts);
+        parts.map(|id| of_container(&id)).collect()
     }
 
     pub(in super::super) fn is_outdated(&self, subject: &Subject, run: Run) -> bool {
@@ -253,12 +264,24 @@ impl ContainerCheck {
         };
         let (running, key) = (running(&state, &stack), (run, state.parts));
         let redis_remedy = state.redis_remedy;
-        let (auditor, audit) = (member.clone(), AuditStack(stack.clone()));
+        let (auditor, audit) = (member.clone(), stack.clone());
+        let owners = ContainerCheck::owners(subject, run);
         let storage = self.storage.renew(
             key.clone(),
             deadline,
             "the volumes of its containers are being checked",
             async move {
+                // The probe of the files reports a watcher that does not respond.
+                let seen = activity(Query {
+                    owners,
+                    ..Query::default()
+                })
+                .await
+                .unwrap_or_default();
+                let audit = AuditStack {
+                    stack: audit,
+                    written: &seen.written | &seen.fresh,
+                };
                 match task::run(&auditor, auditor.id(), WHAT, audit).await {
                     Ok(None) => result(Confirmed, "all data of its containers is replicated", ""),
                     Ok(Some(found)) => result(Failed, &found.why, &found.next),
@@ -328,15 +351,7 @@ fn running(state: &StackState, stack: &Stack) -> AdvisedResult {
                 stack.settings.engine.name()
             ),
         ),
-        Verdict::Running(0) => result(
-            NotChecked,
-            "the containers run, but none has a health check",
-            "",
-        ),
-        Verdict::Running(_) => result(
-            Confirmed,
-            "the containers run, and pass the health checks that they have",
-            "",
-        ),
+        // The result for the application says whether all of them are checked.
+        Verdict::Running(_) => result(NotChecked, "the containers run", ""),
     }
 }
