@@ -134,11 +134,6 @@ impl Trial {
         let created = (self.definition)
             .create(client, &name, &reference(&self.image))
             .and_then(|id| client.inspect("container", [id.as_str()]));
-        // This includes what an interrupted trial has left.
-        let filter = format!("--filter=label={LABEL}={module}");
-        for id in client.list(&["ps", "--all", "--quiet", &filter])? {
-            let _ = client.run(&["rm", "--force", "--volumes", &id]);
-        }
         let found = created.map_err(|error| {
             Error::new(
                 format!("the container {} cannot be created: {}", self.name, error.why),
@@ -159,15 +154,32 @@ impl Trial {
 
 /// Runs the `trials` that have not passed since the boot. `marks` is a directory in memory, whose `_lock` the caller has.
 pub(super) fn run_new(stack: &Stack, trials: &[Trial], marks: &Path, _lock: &File) -> Result<()> {
-    let mut outdated = tree::children(marks);
+    let (mut outdated, mut due) = (tree::children(marks), Vec::new());
     for trial in trials {
         let bytes = serde_json::to_vec(trial).at("describe", &trial.name)?;
         let mark = marks.join(blake3::hash(&bytes).to_string());
         outdated.retain(|other| *other != mark);
         if !mark.exists() || trial.mounts_image() {
-            trial.run(stack)?;
-            File::create(&mark).at("create", &mark)?;
+            due.push((trial, mark));
         }
+    }
+    if due.is_empty() {
+        return Ok(());
+    }
+    let result = due.iter().try_for_each(|(trial, _)| trial.run(stack));
+    // This includes what an interrupted run has left.
+    let (client, filter) = (
+        stack.client(),
+        format!("--filter=label={LABEL}={}", stack.module),
+    );
+    let created = client.list(&["ps", "--all", "--quiet", &filter])?;
+    let _ = client
+        .command(&["rm", "--force", "--volumes"])
+        .args(created)
+        .run();
+    result?;
+    for (_, mark) in due {
+        File::create(&mark).at("create", &mark)?;
     }
     outdated.iter().try_for_each(|mark| tree::remove(mark))
 }
