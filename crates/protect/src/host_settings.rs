@@ -23,7 +23,6 @@ const KERNEL_FILE: &str = "/etc/sysctl.d/zz-sidekick.conf";
 const FORWARDING: [&str; 2] = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"];
 const NAMES_OF_SERVER: [&str; 2] = ["kernel/domainname", "kernel/hostname"];
 const LOCALE_FILES: [&str; 2] = ["/etc/locale.conf", "/etc/default/locale"];
-const ZONES: &str = "/usr/share/zoneinfo";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const DIGEST_DIGITS: usize = 8;
 const NONE: &str = "none";
@@ -33,12 +32,14 @@ const NONE: &str = "none";
 pub enum Setting {
     /// By its path below `/proc/sys`.
     Kernel(String),
-    /// Its name.
+    /// Its name, which a copied `/etc/localtime` lacks.
     TimeZone,
     /// The variables that services get.
     Locale,
     /// A digest of the public keys of sshd.
     HostKeys,
+    /// The present rule of the time zone, which is the last line of its file. It counts only if a server has no name for the zone.
+    ZoneRule,
     /// Whether the firewall translates addresses. Its rules name interfaces and addresses of one server, so they are never copied.
     Translation,
 }
@@ -90,7 +91,7 @@ impl std::fmt::Display for Setting {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(&match self {
             Setting::Kernel(path) => swap_separators(path),
-            Setting::TimeZone => "the time zone".to_owned(),
+            Setting::TimeZone | Setting::ZoneRule => "the time zone".to_owned(),
             Setting::Locale => "the locale".to_owned(),
             Setting::HostKeys => "the SSH host key".to_owned(),
             Setting::Translation => "NAT in the firewall".to_owned(),
@@ -100,10 +101,16 @@ impl std::fmt::Display for Setting {
 
 /// A setting that the standby lacks belongs to an interface or a kernel module that it does not use, and cannot be set there.
 pub fn differences(ours: Values, theirs: &Values) -> Vec<Difference> {
+    let has_names = [&ours, theirs].iter().all(|values| {
+        values
+            .iter()
+            .any(|(setting, _)| *setting == Setting::TimeZone)
+    });
     let differs = |(setting, ours): (Setting, String)| {
         let (_, theirs) = theirs.iter().find(|(other, _)| *other == setting)?;
         let is_same = match setting {
             Setting::Locale => spelling(&ours) == spelling(theirs),
+            Setting::ZoneRule if has_names => true,
             _ => ours == *theirs,
         };
         let theirs = theirs.clone();
@@ -181,29 +188,6 @@ fn locale_file() -> &'static str {
     existing.next().unwrap_or(LOCALE_FILES[0])
 }
 
-/// The name of the zone whose file `copy` is. A copy of an earlier release of the zones is known by its present rule, which is its last line.
-fn zone_of_copy(zones: &Path, copy: &Path) -> String {
-    let rule = |bytes: &[u8]| {
-        String::from_utf8_lossy(bytes)
-            .lines()
-            .last()
-            .unwrap_or_default()
-            .to_owned()
-    };
-    let (content, table) = (
-        fs::read(copy).unwrap_or_default(),
-        text_of(zones.join("zone.tab")),
-    );
-    let rows = table.lines().filter(|row| !row.starts_with('#'));
-    let names = ["UTC"]
-        .into_iter()
-        .chain(rows.filter_map(|row| row.split('\t').nth(2)));
-    let files = names.filter_map(|name| Some((name, fs::read(zones.join(name)).ok()?)));
-    let alike = files.filter(|(_, bytes)| rule(bytes) == rule(&content));
-    let best = alike.min_by_key(|(_, bytes)| *bytes != content);
-    best.map_or(rule(&content), |(name, _)| name.to_owned())
-}
-
 impl Setting {
     fn read(&self) -> Result<Option<String>> {
         Ok(match self {
@@ -221,9 +205,13 @@ impl Setting {
                 match target.split_once("zoneinfo/") {
                     Some((_, "Etc/UTC")) => Some("UTC".to_owned()),
                     Some((_, zone)) => Some(zone.to_owned()),
-                    None if link.exists() => Some(zone_of_copy(Path::new(ZONES), link)),
-                    None => Some("UTC".to_owned()),
+                    None => (!link.exists()).then(|| "UTC".to_owned()),
                 }
+            }
+            Setting::ZoneRule => {
+                let content = fs::read("/etc/localtime").unwrap_or_default();
+                let content = String::from_utf8_lossy(&content);
+                Some(content.lines().last().unwrap_or("UTC0").to_owned())
             }
             Setting::Locale => {
                 let text = text_of(locale_file());
@@ -283,7 +271,7 @@ impl FindHostSettings {
         let mut wanted = BTreeSet::from_iter(configured.map(Setting::Kernel));
         // A container has its own.
         if !self.units.is_empty() {
-            wanted.extend([Setting::TimeZone, Setting::Locale]);
+            wanted.extend([Setting::TimeZone, Setting::ZoneRule, Setting::Locale]);
         }
         let accounts = Accounts::read(self.accounts.iter().cloned())?;
         let mut users = self
@@ -358,7 +346,7 @@ impl ApplyHostSettings {
                     Systemd::of(root).reload()?;
                 }
                 Setting::HostKeys => self.set_keys(root)?,
-                Setting::Translation => {}
+                Setting::ZoneRule | Setting::Translation => {}
             }
         }
         Ok(())
@@ -497,28 +485,26 @@ mod tests {
     }
 
     #[test]
-    fn regression_a_copied_time_zone_has_a_name() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = |name: &str, content: &str| {
-            let path = directory.path().join(name);
-            tree::replace(&path, content.as_bytes()).unwrap();
-            path
+    fn regression_a_time_zone_without_a_name_is_compared_by_its_rule() {
+        let zone = |name: Option<&str>, rule: &str| {
+            let name = name.map(|name| (Setting::TimeZone, name.to_owned()));
+            Vec::from_iter(
+                name.into_iter()
+                    .chain([(Setting::ZoneRule, rule.to_owned())]),
+            )
         };
-        file(
-            "zone.tab",
-            "# a\tb\tc\nDE\t0\tEurope/Berlin\nFR\t0\tEurope/Paris\n",
-        );
-        file("Europe/Berlin", "1\nCET-1\n");
-        file("Europe/Paris", "2\nCET-1\n");
-        for (content, expected) in [
-            ("2\nCET-1\n", "Europe/Paris"),
-            ("0\nCET-1\n", "Europe/Berlin"),
-            ("3\nJST-9\n", "JST-9"),
+        let paris = zone(Some("Europe/Paris"), "CET-1");
+        for (other, expected) in [
+            (zone(None, "CET-1"), None),
+            (zone(None, "UTC0"), Some(Setting::ZoneRule)),
+            (zone(Some("UTC"), "UTC0"), Some(Setting::TimeZone)),
         ] {
-            assert_eq!(
-                zone_of_copy(directory.path(), &file("localtime", content)),
-                expected
-            );
+            for (ours, theirs) in [(&paris, &other), (&other, &paris)] {
+                let found = differences(ours.clone(), theirs)
+                    .into_iter()
+                    .map(|found| found.setting);
+                assert_eq!(Vec::from_iter(found), Vec::from_iter(expected.clone()));
+            }
         }
     }
 

@@ -60,6 +60,9 @@ impl HostDifferences {
             Setting::Translation => format!(
                 "nft list ruleset    # on {source}; then let a service such as nftables load the same NAT rules on {target}, or protect the whole server instead"
             ),
+            Setting::ZoneRule => {
+                "timedatectl set-timezone ZONE    # on both servers, with the same zone".to_owned()
+            }
             _ => format!("skcli module match {module} --host-settings"),
         };
         Some((abridged(self.found.iter().map(describe), SHOWN_MAX), next))
@@ -88,10 +91,9 @@ pub(super) async fn copy(
 ) -> Result<Plan, Refusal> {
     let mut all = HostDifferences::find(member, WHAT, servers, wanted).await?;
     let ([here, there], backup) = (all.names.clone(), crate::shell::task::backup_directory());
-    let copied = Vec::from_iter(
-        all.found
-            .extract_if(.., |found| found.setting != Setting::Translation),
-    );
+    let copied = Vec::from_iter(all.found.extract_if(.., |found| {
+        !matches!(found.setting, Setting::ZoneRule | Setting::Translation)
+    }));
     let has_keys = copied
         .iter()
         .any(|found| found.setting == Setting::HostKeys);
