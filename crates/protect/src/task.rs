@@ -14,7 +14,7 @@ use crate::application::Application;
 use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
 use crate::compose::lifecycle::{
-    AdoptStack, GuardStack, ReleaseStack, ResumeStack, StartStack, StopStack,
+    AdoptStack, GuardStack, ReleaseImages, ReleaseStack, ResumeStack, StartStack, StopStack,
 };
 use crate::compose::observation::{
     AuditStack, FindNeeds, ListProjects, ObserveStack, Project, StackState,
@@ -167,6 +167,7 @@ tasks! {
     StopStack -> Vec<String>,
     ObserveStack -> StackState,
     AuditStack -> Option<Error>,
+    ReleaseImages -> (),
     FindNeeds -> Needs,
     ReleaseStack -> Option<String>,
     PlanSystem -> plan::Layout,

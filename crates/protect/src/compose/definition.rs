@@ -277,13 +277,31 @@ fn request(json: &Value, container: &Container, others: &[Container]) -> Definit
     }
 }
 
+/// The name of an image without its registry, tag and digest.
+fn last_name(image: &str) -> &str {
+    let name = image.rsplit('/').next().unwrap_or(image);
+    name.split([':', '@']).next().unwrap_or(name)
+}
+
 /// The options of `podman create` up to the image, and the command that follows it.
 pub(super) fn split_command<'a>(
     arguments: &'a [String],
     container: &Container,
 ) -> (&'a [String], &'a [String]) {
     let command = items(&container.json["Config"]["Cmd"]).map(|word| text(word).to_owned());
-    let options = arguments.strip_suffix(&Vec::from_iter(command)[..]);
+    let command = Vec::from_iter(command);
+    let names_image = |word: &str| last_name(word) == last_name(container.image_name());
+    // The image `postgres` runs the command `postgres`, whether or not the arguments repeat that.
+    let is_ambiguous = matches!(&command[..], [program] if names_image(program));
+    let ends_with_image = |options: &&[String]| match options {
+        [.., option, last] => {
+            names_image(last)
+                && !["--hostname", "--name", "--network-alias"].contains(&option.as_str())
+        }
+        _ => !options.is_empty(),
+    };
+    let options = arguments.strip_suffix(&command[..]);
+    let options = options.filter(|options| !is_ambiguous || ends_with_image(options));
     arguments.split_at(options.unwrap_or(arguments).len())
 }
 
@@ -348,6 +366,26 @@ mod tests {
             json!({ "NetworkMode": "container:vpn", "Binds": ["shop_db:/db", "0f3a:/queue"], "Mounts": [] })
         );
         assert!(body["Hostname"].is_null());
+    }
+
+    #[test]
+    fn regression_an_image_is_not_taken_for_its_command() {
+        let db = Container::new(
+            json!({ "Config": { "Image": "docker.io/library/postgres:latest", "Cmd": ["postgres"] } }),
+        );
+        for (typed, words_of_command) in [
+            ("--healthcheck-retries 3 postgres", 0),
+            ("--network-alias postgres postgres", 0),
+            ("--init postgres:latest", 0),
+            ("--init postgres postgres", 1),
+        ] {
+            let arguments = Vec::from_iter(typed.split(' ').map(str::to_owned));
+            assert_eq!(
+                split_command(&arguments, &db).1.len(),
+                words_of_command,
+                "{typed}"
+            );
+        }
     }
 
     #[test]

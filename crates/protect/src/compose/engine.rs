@@ -156,17 +156,24 @@ impl Client {
         })
     }
 
+    pub(crate) fn require_safe_version(self) -> Result<()> {
+        let version = match self.0 {
+            Engine::Docker => self.run(&["version", "--format={{.Server.Version}}"])?,
+            Engine::Podman => return Ok(()),
+        };
+        if !UNMOUNTING_VERSIONS.contains(&version.as_str()) {
+            return Ok(());
+        }
+        Err(Error::new(
+            format!(
+                "Docker {version} unmounts the directories of all volumes when it starts, and so would bypass the mirror"
+            ),
+            "upgrade Docker to 24.0.6 or later",
+        ))
+    }
+
     pub(super) fn store(self) -> Result<Store> {
         let info = self.parse(&self.run(&["info", "--format", "{{json .}}"])?)?;
-        let version = text(&info["ServerVersion"]);
-        if UNMOUNTING_VERSIONS.contains(&version) {
-            return Err(Error::new(
-                format!(
-                    "Docker {version} unmounts the directories of all volumes when it starts, and so would bypass the mirror"
-                ),
-                "upgrade Docker to 24.0.6 or later",
-            ));
-        }
         let directory = info["DockerRootDir"]
             .as_str()
             .unwrap_or(text(&info["store"]["graphRoot"]));

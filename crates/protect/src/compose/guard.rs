@@ -6,6 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use module::{Compose, Engine};
 use rustix::fs::{FlockOperation, flock};
@@ -32,6 +33,8 @@ pub enum Flag {
     Frozen,
     /// The engine, and the IDs of the containers.
     Members,
+    /// The engine was not running at the last observation.
+    EngineDown,
 }
 
 /// The guard of one module. Its flags are in memory, so fencing waits for no disk.
@@ -114,6 +117,15 @@ impl ContainerGuard {
             }
             false => tree::unless_missing(fs::remove_file(self.path(flag))).map(drop),
         }
+    }
+
+    /// Sets [`Flag::EngineDown`], and returns for how long it has been set.
+    pub(super) fn time_without_engine(&self) -> Duration {
+        if !self.has(Flag::EngineDown) {
+            let _ = self.set(Flag::EngineDown, true);
+        }
+        let since = fs::metadata(self.path(Flag::EngineDown)).and_then(|flag| flag.modified());
+        since.map_or(Duration::MAX, |since| since.elapsed().unwrap_or_default())
     }
 
     /// The containers that fencing must reach.

@@ -1,11 +1,11 @@
 //! Keeps `image prune` from removing the images that a failover needs.
 //!
-//! On the standby, each image has a stopped container that cannot start. A tag would not do: pruning removes the tags of unused images, and
-//! also the usual name of a used image that has a second one.
+//! On the standby, each image has a stopped container that cannot start, because `image prune -a` removes the tags of unused images. An image
+//! without a name also has a tag, because `system prune` removes stopped containers. Other images get none: pruning removes the usual name of
+//! a used image that has a second one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Stack;
 use super::container::{fields, text};
 use super::engine::{Client, reference};
 use crate::Result;
@@ -14,7 +14,6 @@ use crate::Result;
 const LABEL: &str = "sidekick.holds-image-for";
 /// No image has this program.
 const PROGRAM: &str = "/sidekick-only-holds-this-image";
-/// The repository of the tags on a primary with the store of containerd. Release 0.4 gave such tags on the standby too.
 const REPOSITORY: &str = "localhost/sidekick";
 
 /// The holds of one module on this server.
@@ -27,8 +26,7 @@ pub(super) struct Holds<'a> {
 }
 
 impl<'a> Holds<'a> {
-    pub(super) fn of(stack: &'a Stack) -> Result<Holds<'a>> {
-        let (module, client) = (stack.module.as_str(), stack.client());
+    pub(super) fn of(module: &'a str, client: Client) -> Result<Holds<'a>> {
         let filter = format!("--filter=label={LABEL}={module}");
         let ids = client.list(&["ps", "--all", "--quiet", &filter])?;
         let found = client.inspect("container", ids.iter().map(String::as_str))?;
@@ -74,7 +72,12 @@ impl<'a> Holds<'a> {
         self.client.run(&arguments).map(drop)
     }
 
-    /// The store of containerd removes even the image of a running container when a build takes its only name.
+    /// The IDs of the images that every pruning removes, unless they have a container.
+    pub(super) fn unnamed(&self) -> Result<BTreeSet<String>> {
+        self.client
+            .list(&["images", "--quiet", "--no-trunc", "--filter=dangling=true"])
+    }
+
     pub(super) fn add_tag(&self, image: &str) -> Result<()> {
         let tag = self.tag_of(image);
         if !self.tags.contains(&tag) {
@@ -91,13 +94,21 @@ impl<'a> Holds<'a> {
             .filter(|(image, _)| !kept.contains(*image))
         {
             let _ = self.client.run(&["rm", "--volumes", id]);
-            let unnamed = ["images", "--quiet", "--no-trunc", "--filter=dangling=true"];
             if !needed.contains(image)
-                && (self.client.list(&unnamed)).is_ok_and(|unnamed| unnamed.contains(image))
+                && self.unnamed().is_ok_and(|unnamed| unnamed.contains(image))
             {
                 let _ = self.client.run(&["rmi", &reference(image)]);
             }
         }
+    }
+
+    /// Removes all holds, and the containers of an interrupted trial.
+    pub(super) fn release_all(&self) -> Result<()> {
+        let none = BTreeSet::new();
+        super::trial::remove_all(self.module, self.client)?;
+        self.release_containers(&none, &none);
+        self.release_tags(&none);
+        Ok(())
     }
 
     /// Removes the tags of all images except the `kept` ones. An image stays if it has another tag or a container.

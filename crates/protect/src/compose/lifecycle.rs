@@ -2,15 +2,17 @@
 
 mod start;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use module::Engine;
 use serde::{Deserialize, Serialize};
 
 use self::start::{Occasion, Start};
 use super::container::start_order;
+use super::engine::Client;
 use super::guard::Flag;
 use super::holding::Holds;
 use super::observation::ObserveStack;
@@ -152,9 +154,21 @@ impl ReleaseStack {
         if let Err(error) = Start::run(stack, root, Occasion::Release) {
             return Ok(Some(error.why));
         }
-        let (holds, none) = (Holds::of(stack)?, BTreeSet::new());
-        holds.release_tags(&none);
-        holds.release_containers(&none, &none);
+        Holds::of(&stack.module, stack.client())?.release_all()?;
         file.remove().at("remove", file.path()).map(|()| None)
+    }
+}
+
+/// Lets pruning remove the images that a former standby has kept for the module with this name.
+#[derive(Serialize, Deserialize)]
+pub struct ReleaseImages(pub String);
+
+impl ReleaseImages {
+    pub(crate) fn run(self, root: &Path) -> Result<()> {
+        // A daemon with --root has no engine of its own.
+        let clients = Engine::ALL.map(Client).into_iter();
+        clients
+            .filter(|client| root == Path::new("/") && client.is_running())
+            .try_for_each(|client| Holds::of(&self.0, client)?.release_all())
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use module::Engine;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,11 @@ use super::record::{Record, by_name, now_unix_s, writer};
 use super::standby::Needs;
 use super::verdict::{Judge, Verdict};
 use super::{Stack, jobs, sidecar, storage};
+use crate::error::Context as _;
 use crate::{Error, Result, databases};
+
+/// With `live-restore`, containers continue while Docker is upgraded. They have no name service and no health checks meanwhile.
+const ENGINE_UPGRADE_MAX: Duration = Duration::from_secs(120);
 
 /// Records the containers, and judges them.
 #[derive(Serialize, Deserialize)]
@@ -53,11 +58,11 @@ impl ObserveStack {
     pub(crate) fn run(self, root: &Path) -> Result<StackState> {
         let (stack, client, guard) = (&self.stack, self.stack.client(), self.stack.guard(root));
         if let Err(error) = client.require_running() {
-            // With `live-restore`, the containers continue while Docker is upgraded.
             let record = Record::load(stack).ok().flatten();
+            let is_upgrade = guard.time_without_engine() < ENGINE_UPGRADE_MAX
+                && record.is_some_and(|record| record.all_live(&guard.living_members()));
             return Ok(StackState {
-                verdict: match record.is_some_and(|record| record.all_live(&guard.living_members()))
-                {
+                verdict: match is_upgrade {
                     true => Verdict::Broken(error),
                     false => Verdict::Failed(error, true),
                 },
@@ -69,6 +74,9 @@ impl ObserveStack {
             });
         }
         let _lock = guard.lock()?;
+        guard
+            .set(Flag::EngineDown, false)
+            .at("mark the engine of", &stack.module)?;
         let mut containers = stack.track(root)?;
         // After the listing, which otherwise could show what fencing has done.
         if !guard.has(Flag::Primary) || !guard.has(Flag::Started) {
@@ -228,7 +236,11 @@ impl AuditStack {
         let next = how_to_add + ", after `skcli unprotect` if it has a module; or accept this";
         let jobs = jobs::left_behind(root, &own, &stack.coverage)?;
         let apart = (!neighbours.is_empty()).then(|| Error::new(neighbours.join("; "), next));
-        Ok(lost.or(apart).or(jobs::finding(&stack.module, &jobs)))
+        let unsafe_engine = stack.client().require_safe_version().err();
+        Ok(unsafe_engine
+            .or(lost)
+            .or(apart)
+            .or(jobs::finding(&stack.module, &jobs)))
     }
 }
 

@@ -261,6 +261,7 @@ impl PrepareStandby {
         }
         // These must not keep the images from being copied.
         if missing.is_empty() || self.is_dry_run {
+            client.require_safe_version()?;
             self.require_addresses()?;
             self.require_same_owners()?;
         }
@@ -402,10 +403,13 @@ impl PrepareStandby {
         if guard.has(Flag::Primary) {
             return Ok(());
         }
-        let (holds, wanted) = (Holds::of(stack)?, needs.image_ids());
+        let (holds, wanted) = (Holds::of(&stack.module, stack.client())?, needs.image_ids());
         wanted
             .intersection(present)
             .try_for_each(|image| holds.add_container(image))?;
+        wanted
+            .intersection(&holds.unnamed()?)
+            .try_for_each(|image| holds.add_tag(image))?;
         // Until then, an operator may choose the earlier images after a failover.
         if !needs.removed.is_empty() || !wanted.is_subset(present) {
             return Ok(());
@@ -423,9 +427,10 @@ impl Needs {
 
     /// There, the `containers` of the projects hold their images.
     pub(super) fn hold_on_primary(&self, stack: &Stack, containers: &[Container]) -> Result<()> {
-        let (holds, wanted) = (Holds::of(stack)?, self.image_ids());
+        let (holds, wanted) = (Holds::of(&stack.module, stack.client())?, self.image_ids());
         let mut tagged = wanted.clone();
         match self.store.is_containerd {
+            // That store removes even the image of a running container when a build takes its only name.
             true => wanted.iter().try_for_each(|image| holds.add_tag(image))?,
             false => tagged.retain(|image| containers.iter().all(|user| user.image_id() != image)),
         }

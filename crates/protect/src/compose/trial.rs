@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::Stack;
 use super::container::{Container, items, text};
 use super::definition::{Definition, split_command};
-use super::engine::reference;
+use super::engine::{Client, reference};
 use crate::error::{Context as _, Error, Result};
 use crate::tree;
 
@@ -152,6 +152,17 @@ impl Trial {
     }
 }
 
+/// Removes the containers of all trials of `module`. One that stays is removed after the next trial.
+pub(super) fn remove_all(module: &str, client: Client) -> Result<()> {
+    let filter = format!("--filter=label={LABEL}={module}");
+    let created = client.list(&["ps", "--all", "--quiet", &filter])?;
+    let _ = client
+        .command(&["rm", "--force", "--volumes"])
+        .args(created)
+        .run();
+    Ok(())
+}
+
 /// Runs the `trials` that have not passed since the boot. `marks` is a directory in memory, whose `_lock` the caller has.
 pub(super) fn run_new(stack: &Stack, trials: &[Trial], marks: &Path, _lock: &File) -> Result<()> {
     let (mut outdated, mut due) = (tree::children(marks), Vec::new());
@@ -168,15 +179,7 @@ pub(super) fn run_new(stack: &Stack, trials: &[Trial], marks: &Path, _lock: &Fil
     }
     let result = due.iter().try_for_each(|(trial, _)| trial.run(stack));
     // This includes what an interrupted run has left.
-    let (client, filter) = (
-        stack.client(),
-        format!("--filter=label={LABEL}={}", stack.module),
-    );
-    let created = client.list(&["ps", "--all", "--quiet", &filter])?;
-    let _ = client
-        .command(&["rm", "--force", "--volumes"])
-        .args(created)
-        .run();
+    remove_all(&stack.module, stack.client())?;
     result?;
     for (_, mark) in due {
         File::create(&mark).at("create", &mark)?;

@@ -86,6 +86,7 @@ impl Containers {
             .local
             .retain(|it| !it.starts_with(storage::IN_CONTAINER));
         let (own, others) = partition(&stack)?;
+        stack.client().require_safe_version()?;
         let record = Record::first(&stack, &own)?;
         sidecar::require_owners(
             stack.client(),

@@ -6,6 +6,7 @@ use std::path::Path;
 use api::plan::Line;
 use api::v1::{ChangeReply, UnprotectRequest};
 use protect::compose::guard::ContainerGuard;
+use protect::compose::lifecycle::ReleaseImages;
 use protect::guard::{Guard, Release, blocked};
 use protect::guest::guard::GuestGuard;
 use protect::task::Task as _;
@@ -161,6 +162,10 @@ async fn unblock_services(
         STATE
             .run(WHAT, move || guard.remove().map_err(std::io::Error::other))
             .await?;
+        // Images that stay held only take space.
+        if let Ok(request) = ReleaseImages(module.clone()).encode() {
+            let _ = task::here(root, WHAT, request).await;
+        }
     }
     let release = Release {
         module,

@@ -22,29 +22,36 @@ fn regression_images_outlast_pruning_and_containers_outlast_docker() {
     );
     let images = "docker images -aq | sort";
     let copied = pair.run("s2", images);
-    pair.run("s2", "docker image prune -af");
+    pair.run("s2", "docker image prune -af; docker system prune -f");
     assert_eq!(pair.run("s2", images), copied);
     pair.run(
         "s2",
         r#"echo '{"live-restore": true}' >/etc/docker/daemon.json; systemctl restart docker"#,
     );
     pair.until("s1", "skcli module switchover shop --wait 120");
+    let has_no_holds =
+        r#"[ -z "$(docker ps -aq --filter name=sidekick-; docker images -q localhost/sidekick)" ]"#;
+    pair.until("s2", has_no_holds);
     pair.run(
         "s2",
         "docker image prune -af; docker image inspect localhost/postgres:17 shop-web",
     );
-    pair.until("s2", "[ -z \"$(docker ps -aq --filter name=sidekick-)\" ]");
 
     let process = "docker inspect -f '{{.State.Pid}}' $(id-of db)";
     pair.wait_healthy();
     let before = pair.run("s2", process);
     pair.run("s2", "systemctl stop docker.socket docker");
     pair.wait_reported("s2", "Docker is not running");
-    // A failure restarts the module after 15 s.
+    // A failure restarts the module after 15 s, and the lack of the engine counts as one after two minutes.
     pair.run("s2", "date +%s >/root/stopped");
-    pair.until("s2", "[ $(($(date +%s) - $(cat /root/stopped))) -gt 20 ]");
-    pair.run("s2", "systemctl start docker");
-    assert_eq!(pair.run("s2", process), before);
+    pair.until("s2", "[ $(($(date +%s) - $(cat /root/stopped))) -gt 75 ]");
+    pair.run("s2", &format!("kill -0 {before}"));
+    pair.until("s2", &format!("! kill -0 {before}"));
+    pair.wait_healthy();
+
+    pair.run("s2", "skcli unprotect shop --yes");
+    pair.run("s1", "skcli unprotect shop --force --yes");
+    pair.on_both(has_no_holds);
 }
 
 #[test]
