@@ -329,11 +329,13 @@ impl Search {
     }
 }
 
-/// True for a child of this daemon that has not begun its own program yet: until then it has all files of the daemon open.
+/// True for a child of this daemon that has not begun its own program yet: until then it has all files of the daemon open. Also
+/// true for one that is exiting, which loses its program before its files and its working directory.
 fn is_about_to_start(process: u32) -> bool {
     let program = |process: &str| fs::read_link(format!("/proc/{process}/exe")).ok();
     let theirs = program(&process.to_string());
-    theirs.is_some() && theirs == program("self") && parent_of(process) == Some(std::process::id())
+    (theirs.is_none() || theirs == program("self"))
+        && parent_of(process) == Some(std::process::id())
 }
 
 /// The first process of `process`'s control group, which is the first one of its unit.

@@ -143,16 +143,18 @@ fn regression_our_own_child_is_no_stranger() {
     let place = tempfile::tempdir().unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args([
-            "--exact",
-            "shell::open_files::tests::child_with_our_program",
-        ])
+        .args(["--exact", "open_files::tests::child_with_our_program"])
         .env(CHILD, "1")
         .current_dir(place.path())
         .stdin(Stdio::piped())
         .stdout(Stdio::null());
-    let child = Process(command.spawn().unwrap());
+    let mut child = Process(command.spawn().unwrap());
     assert_eq!(find_holder(place.path(), LONG).unwrap(), None);
+    assert!(child.0.try_wait().unwrap().is_none());
+    drop(child.0.stdin.take());
+    while child.0.try_wait().unwrap().is_none() {
+        assert_eq!(find_holder(place.path(), LONG).unwrap(), None);
+    }
     drop(child);
     let _stranger = process(place.path(), "true");
     assert!(find_holder(place.path(), LONG).unwrap().is_some());
