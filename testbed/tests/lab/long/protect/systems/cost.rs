@@ -16,7 +16,7 @@ const MAIL: &str = "mkdir /srv/mail; cd /srv/mail; head -c 100000000 /dev/zero |
 const SETTLE: &str = "runuser -u postgres -- sh -ec 'vacuumdb --quiet --all --analyze; psql -qc checkpoint'; journalctl --sync; sync -f /";
 /// Lists the files that PostgreSQL has written within a round of autovacuum, which visits each database once a minute. Its next two rounds
 /// analyze the catalogs and rewrite their caches, at 200 KB for each database.
-const STILL_WRITTEN: &str = "find /var/lib/postgresql /sidekick-systems/*/files/var/lib/postgresql -type f -newermt '70 seconds ago' 2>/dev/null; true";
+const STILL_WRITTEN: &str = "find /var/lib/postgresql /sidekick-systems/*/files/var/lib/postgresql -type f -newermt '70 seconds ago' 2>/dev/null || true";
 const SETTLE_MAX: Duration = Duration::from_secs(480);
 const IDLE_MINUTES: usize = 3;
 const BENCH: &str = "runuser -u postgres -- pgbench -n -c 8 -T 10 | awk '/^tps/ { print $3 }'";
