@@ -5,6 +5,7 @@ pub(crate) mod apply_error;
 pub(crate) mod aside;
 pub(crate) mod content;
 pub(crate) mod errno;
+pub(crate) mod flags;
 pub(crate) mod inner_mounts;
 mod lost_volumes;
 pub(crate) mod mount_table;
@@ -224,6 +225,7 @@ pub struct Copy {
     pub(crate) journal: Arc<Journal>,
     pub(crate) unmarked: Arc<Unmarked>,
     pub(crate) calls: Arc<DiskCalls>,
+    pub(crate) flags: Arc<flags::FlagStore>,
     mounted_note: PathBuf,
     /// Filled while this copy is the primary.
     pub owners: Arc<AssignedOwners>,
@@ -298,6 +300,7 @@ impl Copy {
             aside,
             journal,
             calls: Arc::default(),
+            flags: Arc::new(flags::FlagStore::new(&config.state_dir)),
             owners: Arc::default(),
             volumes: Mutex::default(),
             volume_record: lost_volumes::VolumeRecord::new(

@@ -24,6 +24,7 @@ mod dir_write;
 pub(crate) mod direct_reads;
 mod entries;
 mod expecting;
+mod flags;
 mod fresh_names;
 mod gathered;
 mod group_flush;
@@ -200,6 +201,7 @@ pub struct Fs<C: Completion> {
     nested_roots: Vec<NodeId>,
     custody: Arc<crate::copy::Custody>,
     calls: Arc<DiskCalls>,
+    flag_store: Arc<crate::copy::flags::FlagStore>,
     disk: Arc<crate::copy::Disk>,
 }
 
@@ -297,6 +299,7 @@ impl<C: Completion> Fs<C> {
             owners: Arc::clone(&copy.owners),
             custody: Arc::clone(&copy.custody),
             calls: Arc::clone(&copy.calls),
+            flag_store: Arc::clone(&copy.flags),
         })
     }
 

@@ -18,6 +18,7 @@ mod error;
 pub mod fallback;
 pub mod farm;
 pub mod files;
+mod flags;
 pub mod guard;
 pub mod guest;
 pub mod host_name;

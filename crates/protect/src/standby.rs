@@ -13,6 +13,7 @@ use crate::application::Application;
 use crate::error::{Context as _, Error, Result};
 use crate::fallback::starts::{self, Digest};
 use crate::files::{Apply, CopyTask as _, Local, Update};
+use crate::flags::Unflagged;
 use crate::guard::Guard;
 use crate::systemd::{Systemd, Unit, is_among};
 use crate::{databases, processes, tree};
@@ -186,6 +187,9 @@ impl Vacate {
         Systemd::of(root).stop(&self.units)?;
         for own in &self.data {
             if let Some(saved) = &own.saved_as {
+                // If this fails, the rename says whether that matters.
+                let opened = tree::open(&own.path, rustix::fs::OFlags::PATH);
+                let _unflagged = opened.and_then(|object| Unflagged::new(&object));
                 fs::rename(&own.path, saved).at("rename", &own.path)?;
                 tree::sync_parent(saved)?;
             }

@@ -43,6 +43,7 @@ impl<C: Completion> Fs<C> {
             // The kernel sends no fsync after a copy.
             return Err(Errno::OPNOTSUPP);
         }
+        self.permit_change(&to.inode, false)?;
         let _changing = self.changing()?;
         self.bind_source(&from.inode);
         self.bind_on_use(&to.inode);

@@ -157,6 +157,7 @@ impl<C: Completion> Fs<C> {
         names::check(new.name)?;
         self.admit_growth(0)?;
         let parent = self.inode(new.parent)?;
+        self.permit_change(&parent, true)?;
         set_umask(new.umask)?;
         let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
@@ -197,6 +198,8 @@ impl<C: Completion> Fs<C> {
         names::check(name)?;
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let (inode, parent) = (self.inode(node)?, self.inode(parent)?);
+        self.permit_change(&inode, false)?;
+        self.permit_change(&parent, true)?;
         let is_unnamed = inode.is_gone();
         if is_unnamed {
             self.ship_unnamed(&inode, &parent, name)?;
@@ -304,6 +307,7 @@ impl<C: Completion> Fs<C> {
         names::check(name)?;
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let parent = self.inode(parent)?;
+        self.permit_removal(&parent, name)?;
         let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
         let is_directory = flags.contains(AtFlags::REMOVEDIR);

@@ -63,6 +63,9 @@ impl<C: Completion> Fs<C> {
         if writes && !self.expects_promotion() && self.access() == MountAccess::ReadOnly {
             return Err(Errno::ROFS);
         }
+        if writes {
+            self.permit_writer(&inode, OFlags::from_bits_retain(flags))?;
+        }
         let seat = self.inodes.descriptors().seat()?;
         let file = self.on_disk("open", || self.reopen(&inode, flags))?;
         self.confirm(self.add_handle(Arc::clone(&inode), file, flags, seat))

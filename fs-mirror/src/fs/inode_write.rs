@@ -63,6 +63,7 @@ impl<C: Completion> Fs<C> {
     pub fn write(&self, id: HandleId, writing: Writing<'_>) -> Result<Written, Errno> {
         self.admit_change(SMALL_CHANGE_BYTES + writing.data.len())?;
         let handle = self.files.get(id)?;
+        self.permit_write(&handle.inode, writing)?;
         if writing.is_writeback {
             act_for(handle.opened_by);
         }
@@ -180,6 +181,7 @@ impl<C: Completion> Fs<C> {
     ) -> Result<Changed<()>, Errno> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let handle = self.files.get(handle)?;
+        self.permit_allocation(&handle.inode, mode)?;
         let _changing = self.changing()?;
         self.bind_on_use(&handle.inode);
         let (offset, length) = (range.start, range.end.saturating_sub(range.start));
@@ -357,6 +359,9 @@ impl<C: Completion> Fs<C> {
             // The kernel sends this ahead of a write that clears setuid or setgid. It changes nothing, so only the write waits.
             let stat = self.checked("stat", inode.stat())?;
             return Ok(Changed::new(Ticket::NotShipped, self.attributes_of(stat)));
+        }
+        if set != SetAttributes::default() {
+            self.permit_attributes(&inode, set)?;
         }
         let handle = handle.map(|handle| self.files.get(handle)).transpose()?;
         let _changing = self.changing()?;

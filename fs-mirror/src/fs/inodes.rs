@@ -18,6 +18,7 @@ use rustix::fs::{FileType, Stat, fstat};
 
 use crate::copy::errno::Errno;
 use crate::fs::descriptors::{HeldObject, ObjectPath};
+use crate::fs::flags::KnownFlags;
 use crate::fs::group_flush::GroupFlush;
 use crate::fs::leading_names::Way;
 use crate::fs::other_names::OtherNames;
@@ -47,6 +48,7 @@ pub(crate) struct Inode {
     pub(super) other_names: Mutex<OtherNames>,
     pub(super) way: Way,
     pub(super) flush: GroupFlush,
+    pub(super) flags: KnownFlags,
     pub(super) cache_users: CacheUsers,
     /// The modification time has moved since it was last shipped.
     pub(crate) has_times_pending: AtomicBool,
@@ -94,6 +96,7 @@ impl Inode {
             way: Way::default(),
             cache_users: CacheUsers::default(),
             flush: GroupFlush::default(),
+            flags: KnownFlags::default(),
             has_times_pending: AtomicBool::new(false),
             is_left_out: AtomicBool::new(false),
             is_removed: AtomicBool::new(false),

@@ -250,6 +250,7 @@ impl<C: Completion> Fs<C> {
             );
             if file == FileId::ROOT {
                 // No entry describes the root, so its attributes have no other place.
+                self.flag_store.lift(&*directory.fd()?)?;
                 self.ship_xattr_values(directory, file, session, &replicated_names(directory)?)?;
             }
         }
@@ -340,6 +341,7 @@ impl<C: Completion> Fs<C> {
             return Ok(Ticket::NotShipped);
         };
         let attributes = attributes::on_wire(&stat);
+        self.flag_store.lift(&*inode.fd()?)?;
         let xattrs = replicated_names(inode)?;
         let is_linked = stat.st_nlink > 1 && !inode.is_directory();
         if is_linked {

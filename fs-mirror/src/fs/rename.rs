@@ -56,6 +56,7 @@ impl<C: Completion> Fs<C> {
         }
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let (from, to) = (self.inode(parent)?, self.inode(new_parent)?);
+        self.permit_rename(renaming, &from, &to)?;
         let _changing = self.changing()?;
         let _namespace = self.lock_namespace();
         let is_local = self.is_local_rename(renaming, &from, &to)?;

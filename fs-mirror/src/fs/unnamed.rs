@@ -33,6 +33,7 @@ impl<C: Completion> Fs<C> {
     ) -> Result<Changed<(KernelAttributes, HandleId)>, Errno> {
         self.admit_growth(0)?;
         let (parent, descriptors) = (self.inode(new.parent)?, self.inodes.descriptors());
+        self.permit_change(&parent, true)?;
         let seat = descriptors.seat()?;
         set_umask(new.umask)?;
         let make = || open_unnamed(&*parent.fd()?, new.permissions());

@@ -2,10 +2,10 @@
 
 use rustix::fs::{Mode, XattrFlags, chmod, getxattr, listxattr, removexattr, setxattr};
 
-use crate::copy::OWN_ATTRIBUTE;
 use crate::copy::errno::Errno;
+use crate::copy::{OWN_ATTRIBUTE, flags};
 use crate::fs::inodes::{Inode, NodeId};
-use crate::fs::shipping::Completion;
+use crate::fs::shipping::{Completion, Ticket};
 use crate::fs::{Changed, Fs, SMALL_CHANGE_BYTES};
 use crate::stream::change::{AttributeChange, Change};
 
@@ -24,7 +24,7 @@ impl<C: Completion> Fs<C> {
     /// As the system call.
     pub fn xattr(&self, node: NodeId, name: &[u8]) -> Result<Vec<u8>, Errno> {
         self.admit_resolving()?;
-        if name == OWN_ATTRIBUTE {
+        if is_own(name) {
             return Err(Errno::NODATA);
         }
         // libvirt counts the users of a disk in these. It tolerates their absence, but not that it cannot change them.
@@ -62,9 +62,10 @@ impl<C: Completion> Fs<C> {
         self.admit_growth(value.len())?;
         let inode = self.inode(node)?;
         // A backup of the real directory has it, and its restore must not fail.
-        if name == OWN_ATTRIBUTE {
-            return self.ship_xattr(&inode, name, None);
+        if is_own(name) {
+            return Ok(Changed::new(Ticket::NotShipped, ()));
         }
+        self.permit_change(&inode, false)?;
         let _changing = self.changing()?;
         self.bind_on_use(&inode);
         let mut order = inode.order.lock();
@@ -89,6 +90,7 @@ impl<C: Completion> Fs<C> {
         }
         self.admit_change(SMALL_CHANGE_BYTES)?;
         let inode = self.inode(node)?;
+        self.permit_change(&inode, false)?;
         // The kernel holds the lock of the inode, so nobody changes its mode or group meanwhile.
         let stat = self.checked("stat", inode.stat())?;
         let mode = Mode::from_raw_mode(stat.st_mode & 0o7777);
@@ -116,8 +118,11 @@ impl<C: Completion> Fs<C> {
     /// As the system call.
     pub fn remove_xattr(&self, node: NodeId, name: &[u8]) -> Result<Changed<()>, Errno> {
         self.admit_change(SMALL_CHANGE_BYTES)?;
-        check_not_own(name)?;
+        if is_own(name) {
+            return Err(Errno::PERM);
+        }
         let inode = self.inode(node)?;
+        self.permit_change(&inode, false)?;
         let _changing = self.changing()?;
         self.bind_on_use(&inode);
         let mut order = inode.order.lock();
@@ -127,14 +132,14 @@ impl<C: Completion> Fs<C> {
         self.ship_xattr(&inode, name, None)
     }
 
-    fn ship_xattr(
+    pub(super) fn ship_xattr(
         &self,
         inode: &Inode,
         name: &[u8],
         value: Option<&[u8]>,
     ) -> Result<Changed<()>, Errno> {
         if !is_replicated(name) {
-            return Ok(Changed::new(crate::fs::shipping::Ticket::NotShipped, ()));
+            return Ok(Changed::new(Ticket::NotShipped, ()));
         }
         let ticket = self.ship_for(inode, |file| match value {
             Some(value) => Change::SetXattr { file, name, value },
@@ -148,21 +153,16 @@ pub(super) fn is_replicated(name: &[u8]) -> bool {
     name != NOT_REPLICATED && name != OWN_ATTRIBUTE
 }
 
-/// Refuses changes of the attribute that marks this directory as a copy.
-fn check_not_own(name: &[u8]) -> Result<(), Errno> {
-    match name == OWN_ATTRIBUTE {
-        true => Err(Errno::PERM),
-        false => Ok(()),
-    }
+/// Applications neither see nor change these attributes.
+fn is_own(name: &[u8]) -> bool {
+    [OWN_ATTRIBUTE, flags::ATTRIBUTE].contains(&name)
 }
 
 fn hide_own(names: &mut Vec<u8>) {
     let all = names.split_inclusive(|byte| *byte == 0);
-    if all
-        .clone()
-        .any(|name| name.strip_suffix(b"\0") == Some(OWN_ATTRIBUTE))
-    {
-        let others = all.filter(|name| name.strip_suffix(b"\0") != Some(OWN_ATTRIBUTE));
+    let is_hidden = |name: &[u8]| name.strip_suffix(b"\0").is_some_and(is_own);
+    if all.clone().any(is_hidden) {
+        let others = all.filter(|name| !is_hidden(name));
         *names = others.flatten().copied().collect();
     }
 }

@@ -4,6 +4,7 @@ mod answer;
 mod blocking;
 mod convert;
 mod groups;
+mod ioctl;
 mod reads;
 mod replies;
 
@@ -617,16 +618,16 @@ impl Filesystem for Frontend {
 
     fn ioctl(
         &self,
-        _req: &Request,
-        _ino: INodeNo,
+        req: &Request,
+        ino: INodeNo,
         _fh: FileHandle,
         _flags: IoctlFlags,
-        _cmd: u32,
-        _in_data: &[u8],
+        cmd: u32,
+        in_data: &[u8],
         _out_size: u32,
         reply: ReplyIoctl,
     ) {
-        reply.error(Errno::ENOTTY);
+        self.control(req, NodeId(ino.0), cmd, in_data, reply);
     }
 
     fn fallocate(

@@ -6,6 +6,7 @@ mod containers;
 mod damage;
 mod damaged_journals;
 mod direct_reads;
+mod flags;
 mod former_tenure;
 mod journals;
 mod large_writes;

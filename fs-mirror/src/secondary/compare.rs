@@ -20,6 +20,7 @@ use crate::copy::MovedIn;
 use crate::copy::apply_error::{ApplyError, during};
 use crate::copy::aside::Keeper;
 use crate::copy::content::has_data;
+use crate::copy::flags;
 use crate::journal::marks::{Part, Reach};
 use crate::secondary::session::apply::with_room_of_readers;
 use crate::secondary::session::journaling::of_journal;
@@ -361,6 +362,7 @@ fn save_or_unlink(
     directory: Parent<'_>,
     name: &[u8],
 ) -> Result<bool, ApplyError> {
+    release_flagged(tree, directory, name)?;
     if local::is_set_aside(tree, directory, name)? {
         return Ok(true);
     }
@@ -374,6 +376,30 @@ fn save_or_unlink(
         Err(Errno::ISDIR) => Ok(false),
         Err(errno) => Err(during("unlink")(errno)),
     }
+}
+
+/// Lets a file be removed that the disk has as immutable or append-only. If it is the copy's own, it stays known as such.
+fn release_flagged(
+    tree: &ObjectTree,
+    directory: Parent<'_>,
+    name: &[u8],
+) -> Result<(), ApplyError> {
+    let how = OFlags::PATH | OFlags::NOFOLLOW;
+    let opened = open_beneath(directory.fd, name, how, Mode::empty());
+    let is_flagged = |file: &OwnedFd| flags::on_disk(file).is_ok_and(|flags| !flags.is_empty());
+    let Some(file) = opened.ok().filter(is_flagged) else {
+        return Ok(());
+    };
+    let stat = rustix::fs::fstat(&file).map_err(during("stat"))?;
+    // `Level::open` judges a directory first.
+    if FileType::from_raw_mode(stat.st_mode).is_dir() {
+        return Ok(());
+    }
+    let above = directory.moved_in;
+    if let Some(keeper) = tree.keeper().filter(|keeper| keeper.is_own(&stat, above)) {
+        keeper.suspect(&stat, above, None)?;
+    }
+    tree.lift_flags(&file)
 }
 
 /// The same, but sets the object aside; `None` when replication put it there.
@@ -433,6 +459,7 @@ impl Level {
             keeper.suspect(&stat, parent.moved_in, moved_in)?;
         }
         let is_own = keeper.is_some();
+        tree.lift_flags(&fd)?;
         Ok(Level {
             name: name.into(),
             fd,

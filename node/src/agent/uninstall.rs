@@ -41,6 +41,17 @@ pub(super) async fn leave_note(copies: &CopyGroup, former: FormerCopy) {
     }
 }
 
+/// Makes the files immutable or append-only on the disk that were so in the mirror.
+pub(super) async fn restore_flags(copies: &CopyGroup) {
+    for copy in copies.copies() {
+        let restored = Arc::clone(copy);
+        if let Err(error) = blocking(move || restored.restore_flags()).await {
+            let directory = copy.directory().display();
+            tracing::warn!(module = copy.module(), %error, "could not restore all flags of chattr in {directory}: check them with `lsattr -R`");
+        }
+    }
+}
+
 /// Removes the state of an uninstalled module. The data stay, and the files that a force set aside.
 pub(super) async fn remove(member: &Member, module: &ModuleName, application: &Application) {
     application.deconfigure().await;

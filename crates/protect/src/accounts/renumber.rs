@@ -230,6 +230,7 @@ fn change_file(path: &Path, listed: &Metadata, moves: &[Move]) -> io::Result<()>
         Some(value)
     };
     let ((user, group), capabilities) = (new_owners(&metadata), attribute(CAPABILITIES));
+    let _unflagged = crate::flags::Unflagged::new(&file)?;
     rustix::fs::chownat(&file, "", user, group, AtFlags::EMPTY_PATH)?;
     // chown has cleared the set-ID bits and the capabilities.
     if metadata.mode() & 0o6000 != 0 {

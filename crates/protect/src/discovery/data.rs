@@ -352,7 +352,6 @@ impl<'a> Search<'a> {
                         .any(|it| it.as_os_str() == path.as_os_str())
             };
             tree::walk(&directory, skip, |path, metadata| {
-                require_changeable(path, &directory)?;
                 bytes += metadata.blocks() * 512;
                 if !tree::is_below(path, &self.subject.request.of_containers) {
                     ids.extend([(Kind::User, metadata.uid()), (Kind::Group, metadata.gid())]);
@@ -463,23 +462,6 @@ pub(super) fn is_needed_on_standby(directory: &Path) -> bool {
             && STATE
                 .split(' ')
                 .any(|it| directory.starts_with(Path::new("/var/lib").join(it)))
-}
-
-/// The mirror cannot pass on the flags of chattr(1), and would fail at each change of such a file.
-fn require_changeable(path: &Path, directory: &Path) -> Result<()> {
-    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
-    let guarded = StatxAttributes::IMMUTABLE | StatxAttributes::APPEND;
-    match statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty()) {
-        Ok(file) if file.stx_attributes.intersects(guarded) => Err(Error::new(
-            format!(
-                "{} is immutable or append-only, and a mirror cannot keep those flags",
-                path.display()
-            ),
-            shell_words(&["chattr", "-R", "-f", "-ia", &directory.to_string_lossy()])
-                + "    # then repeat the command",
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// The redo, undo and binary logs of MariaDB and MySQL, the append-only file of Redis, and the WAL of PostgreSQL.

@@ -216,6 +216,7 @@ impl AdoptSystem {
         conversion.files.left.extend(mounts.skipped.clone());
         conversion.files.move_in()?;
         system.furnish(&census, &conversion, mounts)?;
+        conversion.files.flag_inside()?;
         conversion.files.sync()?;
         conversion.advance(Stage::Committed)
     }

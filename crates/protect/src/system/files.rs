@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::FILES;
 use super::units::is_share;
 use crate::error::{Context as _, Error, Result};
+use crate::flags::Flagged;
 use crate::paths::is_local_disk;
 use crate::tree;
 
@@ -153,6 +154,8 @@ pub(super) struct Files {
     pub(super) left: Vec<PathBuf>,
     /// These are renamed.
     pub(super) moves: Vec<PathBuf>,
+    #[serde(default)]
+    pub(super) flagged: Vec<Flagged>,
 }
 
 /// A file or directory that is either renamed or copied as a whole.
@@ -191,6 +194,7 @@ impl Files {
             volumes: mounts.volumes.clone(),
             left: [local, &backing_files()].concat(),
             moves: Vec::new(),
+            flagged: Vec::new(),
         };
         let skipped = files.skipped(mounts);
         let lasting = skipped.iter().filter(|path| !mounts.passing.contains(path));
@@ -218,16 +222,18 @@ impl Files {
                 let is_fixed = fixed.iter().any(|other| other.starts_with(&path));
                 let is_hosts = is_of_host(&path) || tree::is_below(&path, &mounts.merged);
                 if (is_shared(&path) || is_fixed && !is_hosts)
-                    && !path.is_symlink()
-                    && path.is_dir()
+                    && let Ok(metadata) = path.symlink_metadata()
+                    && metadata.is_dir()
                 {
+                    files.flagged.extend(Flagged::of(&path, &metadata));
                     open.push(path);
                     continue;
                 }
                 let is_used = uses.of_services.iter().any(|used| used.starts_with(&path));
                 let is_movable = !is_hosts && !is_fixed && !is_used && path.to_str().is_some();
                 let (mut bytes, mut count) = (0, 0);
-                tree::walk(&path, is_skipped, |_, metadata| {
+                tree::walk(&path, is_skipped, |below, metadata| {
+                    files.flagged.extend(Flagged::of(below, metadata));
                     (bytes, count) = (bytes + metadata.blocks() * 512, count + 1);
                     Ok(())
                 })?;
@@ -239,6 +245,9 @@ impl Files {
                 });
             }
         }
+        // An undo could not change those of a read-only file system.
+        let is_merged = |file: &Flagged| tree::is_below(&file.path, &mounts.merged);
+        files.flagged.retain(|file| !is_merged(file));
         files.moves = choose_moves(&entries);
         Ok((files, entries))
     }
@@ -298,35 +307,66 @@ impl Files {
         })
     }
 
+    /// Takes the flags from the host's files that `obstruct` the `action`, for its duration.
+    fn without_flags(
+        &self,
+        obstruct: impl Fn(&Path) -> bool,
+        action: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let set = |is_set| {
+            let mut obstacles = self.flagged.iter().filter(|file| obstruct(&file.path));
+            obstacles.try_for_each(|file| file.set(&file.path, is_set))
+        };
+        set(false).and_then(|()| action()).and(set(true))
+    }
+
+    fn leads_to_move(&self, path: &Path) -> bool {
+        self.moves.iter().any(|moved| moved.starts_with(path))
+    }
+
+    /// Gives the system's files the flags that they had on the host.
+    pub(super) fn flag_inside(&self) -> Result<()> {
+        let mut files = self.flagged.iter();
+        files.try_for_each(|file| file.set(&self.inside(&file.path), true))
+    }
+
     pub(super) fn move_in(&self) -> Result<()> {
-        for path in &self.moves {
-            match rename(path, &self.inside(path)) {
-                // Its service has removed it at the stop.
-                Err(Errno::NOENT) if !path.exists() => {}
-                result => result.at("rename", path)?,
-            }
-        }
+        let move_one = |path: &PathBuf| match rename(path, &self.inside(path)) {
+            // Its service has removed it at the stop.
+            Err(Errno::NOENT) if !path.exists() => Ok(()),
+            result => result.at("rename", path),
+        };
+        self.without_flags(
+            |path| self.leads_to_move(path),
+            || self.moves.iter().try_for_each(move_one),
+        )?;
         self.sync()
     }
 
-    /// The reverse of [`Files::move_in`], also after a part of that.
+    /// The reverse of [`Files::move_in`] and [`Files::flag_inside`], also after a part of them.
     pub(super) fn move_out(&self) -> Result<()> {
         for volume in self.moves.iter().map(|path| self.volume_of(path)) {
             // Without its disk, nothing would seem to be left to do.
             fs::metadata(self.inside(volume)).at("find", self.inside(volume))?;
         }
-        for path in self
-            .moves
-            .iter()
-            .filter(|path| self.inside(path).symlink_metadata().is_ok())
-        {
+        for file in &self.flagged {
+            file.set(&self.inside(&file.path), false)?;
+        }
+        let move_one = |path: &PathBuf| {
+            if self.inside(path).symlink_metadata().is_err() {
+                return Ok(());
+            }
             // A boot of the host may have created it again.
             if path.symlink_metadata().is_ok() && fs::remove_dir(path).is_err() {
                 let aside = PathBuf::from(format!("{}.sidekick-saved", path.display()));
                 rename(path, &aside).at("rename", path)?;
             }
-            rename(&self.inside(path), path).at("rename", self.inside(path))?;
-        }
+            rename(&self.inside(path), path).at("rename", self.inside(path))
+        };
+        self.without_flags(
+            |path| self.leads_to_move(path) || tree::is_below(path, &self.moves),
+            || self.moves.iter().try_for_each(move_one),
+        )?;
         self.sync()
     }
 
@@ -350,7 +390,11 @@ impl Files {
             };
             let (mut changed, mut is_repeated) = (Vec::new(), false);
             tree::walk(volume, is_skipped, |path, metadata: &Metadata| {
-                if !metadata.is_dir() && metadata.ctime() >= unix_s {
+                // Taking the flags from a file, as an earlier attempt has done, is no change of the host.
+                let is_flagged = || self.flagged.iter().any(|file| file.path == path);
+                let is_changed =
+                    metadata.ctime() >= unix_s && (metadata.mtime() >= unix_s || !is_flagged());
+                if !metadata.is_dir() && is_changed {
                     // An interrupted undo has left files with the times of the system, and perhaps without their content.
                     let theirs = self.inside(path).symlink_metadata();
                     match theirs.and_then(|theirs| theirs.modified()).ok()
@@ -362,11 +406,14 @@ impl Files {
                 }
                 Ok(())
             })?;
-            rsync(
-                [&self.inside(volume), volume],
-                &rules(volume, skipped.iter().chain(&changed)),
-                if is_repeated { &["--checksum"] } else { &[] },
-            )?;
+            let copy = || {
+                rsync(
+                    [&self.inside(volume), volume],
+                    &rules(volume, skipped.iter().chain(&changed)),
+                    if is_repeated { &["--checksum"] } else { &[] },
+                )
+            };
+            self.without_flags(|path| self.volume_of(path) == volume, copy)?;
         }
         self.sync()
     }

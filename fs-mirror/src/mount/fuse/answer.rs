@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fuser::{
     Errno, FileAttr, FileHandle, FopenFlags, Generation, ReplyAttr, ReplyCopyFileRange,
-    ReplyCreate, ReplyEmpty, ReplyEntry, ReplyWrite,
+    ReplyCreate, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyWrite,
 };
 
 use crate::fs::HandleId;
@@ -15,6 +15,8 @@ use crate::fs::shipping::{Completion, Verdict};
 pub enum Answer {
     /// Nothing but success.
     Done(ReplyEmpty),
+    /// The same for an `ioctl`.
+    Controlled(ReplyIoctl),
     /// Bytes written.
     WriteOutcome {
         /// The request.
@@ -77,6 +79,7 @@ impl Answer {
     fn succeed(self) {
         match self {
             Answer::Done(reply) => reply.ok(),
+            Answer::Controlled(reply) => reply.ioctl(0, &[]),
             Answer::WriteOutcome { reply, bytes } => reply.written(bytes),
             Answer::Copied { reply, bytes } => reply.copied(bytes.into()),
             Answer::WriteFailed(reply, errno) => reply.error(errno),
@@ -105,6 +108,7 @@ impl Answer {
     fn fail(self) {
         match self {
             Answer::Done(reply) => reply.error(Errno::EIO),
+            Answer::Controlled(reply) => reply.error(Errno::EIO),
             Answer::WriteOutcome { reply, .. } | Answer::WriteFailed(reply, _) => {
                 reply.error(Errno::EIO)
             }

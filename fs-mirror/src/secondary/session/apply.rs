@@ -201,7 +201,7 @@ impl Namespace {
                 tree.object(file)?.set(&tree.open_files, &change)
             }
             Change::SetXattr { file, name, value } => {
-                with_room_of_readers(|| tree.object(file)?.set_xattr(name, value))
+                with_room_of_readers(|| set_xattr(&tree.copy, tree.object(file)?, name, value))
             }
             Change::RemoveXattr { file, name } => tree.object(file)?.remove_xattr(name),
             Change::Write { file, .. }
@@ -212,6 +212,14 @@ impl Namespace {
             Change::Barrier => Err(ApplyError::WrongKind(FileId::ROOT)),
         }
     }
+}
+
+fn set_xattr(copy: &Copy, object: &Object, name: &[u8], value: &[u8]) -> Result<(), ApplyError> {
+    if name == crate::copy::flags::ATTRIBUTE {
+        let noted = copy.flags.note();
+        noted.map_err(during("store the flags of a file"))?;
+    }
+    object.set_xattr(name, value)
 }
 
 /// Takes a step that may be repeated. If the disk is full, it gets the room of removed files that the read-only mount still holds.
@@ -273,7 +281,7 @@ impl Files {
                 }
             }
             Change::SetAttributes { change, .. } => object.set(open_files, &change)?,
-            Change::SetXattr { name, value, .. } => object.set_xattr(name, value)?,
+            Change::SetXattr { name, value, .. } => set_xattr(&self.copy, object, name, value)?,
             Change::RemoveXattr { name, .. } => object.remove_xattr(name)?,
             Change::Allocate {
                 mode,

@@ -178,10 +178,17 @@ impl ObjectTree {
         if self.by_id.contains_key(&id) || self.by_inode.contains_key(&inode) {
             return Err(ApplyError::AlreadyBound(id));
         }
+        self.lift_flags(&*object.fd()?)?;
         let object = Arc::new(object);
         self.by_inode.insert(inode, id);
         self.by_id.insert(id, object.clone());
         Ok(object)
+    }
+
+    /// Call it before the first change of `object`, but after its change time has been judged.
+    pub(crate) fn lift_flags(&self, object: &OwnedFd) -> Result<(), ApplyError> {
+        let lifted = self.copy.flags.lift(object);
+        lifted.map_err(during("store the flags of a file"))
     }
 
     /// Forgets an object that the primary will not name again.

@@ -194,6 +194,7 @@ impl MirrorAgent {
         if record.is_none() && !self.role.is_mounted() && self.is_at_rest() {
             let Context { member, module, .. } = &self.cx;
             self.directories.leave_note(&self.installed.copy).await;
+            uninstall::restore_flags(&self.installed.copy).await;
             uninstall::remove(member, module, &self.installed.application).await;
             return Turn::End;
         }

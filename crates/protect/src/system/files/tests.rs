@@ -90,6 +90,7 @@ fn an_undo_returns_what_the_system_has_changed() {
         volumes: vec![volume.clone()],
         left: vec![volume.join("swap")],
         moves: vec![volume.join("d[b]"), volume.join(r"a\b")],
+        flagged: Vec::new(),
     };
     fs::create_dir_all(files.directory(&volume)).unwrap();
     sh(
@@ -124,4 +125,47 @@ fn an_undo_returns_what_the_system_has_changed() {
         content,
         "a\\b/rows:old\nd[b]/rows:new\nd[b]/rows:old\ndb/other:old\nlog:host\nnote:host\nqueue/received:new\nswap:old\n"
     );
+}
+
+#[test]
+#[ignore = "needs root and rsync"]
+fn regression_flags_reach_the_system_and_return_with_an_undo() {
+    needs::root();
+    needs::programs(&["rsync", "chattr"]);
+    let place = tempfile::tempdir_in("/var/tmp").unwrap();
+    let volume = place.path().to_owned();
+    let sh = |directory: &Path, script: &str| {
+        let program =
+            Program::new("sh", &["-euc", script]).with(|command| command.current_dir(directory));
+        program.run().unwrap()
+    };
+    let show = "lsattr -d audit mail mail/box resolver | cut -d ' ' -f 1 | tr -cd 'ia\\n' | xargs";
+    sh(
+        &volume,
+        "mkdir mail; touch audit mail/box resolver; chattr +a audit mail/box; chattr +i mail resolver",
+    );
+    let mounts = Mounts {
+        volumes: vec![volume.clone()],
+        ..Mounts::default()
+    };
+    let (mut files, _) = Files::measure("shop", &[], &mounts, &Uses::default()).unwrap();
+    files.moves = vec![volume.join("mail")];
+    fs::create_dir_all(files.directory(&volume)).unwrap();
+    files.copy().unwrap();
+    files.move_in().unwrap();
+    files.flag_inside().unwrap();
+    let script = format!("echo new >>audit; {show}");
+    let inside = sh(&files.inside(&volume), &script);
+    // A mirror moves a flag into an attribute.
+    let (attribute, moved) = ("trusted.sidekick.flags", volume.join("mail/box"));
+    sh(&files.inside(&volume), "chattr -a mail/box");
+    let how = rustix::fs::XattrFlags::empty();
+    rustix::fs::setxattr(files.inside(&moved), attribute, b"a", how).unwrap();
+    files.move_out().unwrap();
+    files.copy_back(i64::MAX, &[]).unwrap();
+    let script = format!("cat audit; {show}; rm -r sidekick-systems; chattr -R -ia .");
+    assert_eq!(sh(&volume, &script), "new\na i a i\n");
+    assert_eq!(inside, "a i a i\n");
+    let stored = rustix::fs::getxattr(&moved, attribute, &mut [0; 2][..]);
+    assert_eq!(stored, Err(Errno::NODATA));
 }

@@ -154,14 +154,6 @@ fn a_gateway_keeps_its_replies_and_the_settings_of_its_host() {
         "s1",
         "touch /var/lib/gate/audit; chattr +a /var/lib/gate/audit",
     );
-    let refusal = pair.attempt("s1", &format!("{protect} --dry-run 2>&1"));
-    pair.run("s1", "chattr -R -f -ia /var/lib/gate");
-    assert!(
-        refusal
-            .unwrap_err()
-            .contains("chattr -R -f -ia /var/lib/gate")
-    );
-
     pair.wait_echo("10.77.1.1");
     let plan = pair.run("s1", &format!("{protect} --yes"));
     for text in [
@@ -197,8 +189,19 @@ fn a_gateway_keeps_its_replies_and_the_settings_of_its_host() {
     );
     assert_eq!(pair.run("s2", in_effect), expected);
 
+    let is_append_only =
+        "cd /var/lib/gate; date >>audit; lsattr audit | grep '^-*a'; ! rm -f audit";
+    pair.run("s1", is_append_only);
     pair.cut("s1");
     pair.wait_echo("10.77.1.100");
+    pair.run("s2", is_append_only);
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.run("s2", "skcli unprotect gate --yes");
+    for server in ["s1", "s2"] {
+        pair.until(server, is_append_only);
+        pair.run(server, "chattr -a /var/lib/gate/audit");
+    }
 }
 
 /// It listens only at the address of its server, asks another service for each page, and reads a setting through a link.
