@@ -1,6 +1,6 @@
 //! The results of the probes on this server, shared between the tasks that make them and the reports and checkers that read them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -90,6 +90,8 @@ pub(crate) struct ModuleEntry {
     pub(crate) service: Option<(Run, ServiceProbes)>,
     pub(crate) probed_at: Option<Instant>,
     pub(crate) served: ServedRecord,
+    /// The open ports of each running service, as `service` found them.
+    pub(crate) ports_of_units: BTreeMap<String, BTreeSet<u16>>,
     /// The requests for a survey that `service` responds to.
     pub(crate) round: u64,
 }

@@ -46,7 +46,9 @@ pub struct Scope {
 pub struct Footprint {
     /// The listening sockets of the module; `None` without the kernel module `tcp_diag`.
     pub listeners: Option<Vec<SocketAddr>>,
-    /// Those of other programs.
+    /// The ports among those of each unit that has processes.
+    pub ports_of_units: BTreeMap<String, BTreeSet<u16>>,
+    /// The listening sockets of other programs.
     pub foreign: Vec<SocketAddr>,
     /// Directories and volumes with data that is not replicated.
     pub outside: BTreeSet<String>,
@@ -130,7 +132,8 @@ impl Scope {
     /// Units and containers that have started after `since` may be missed. Blocks.
     pub fn scan(&self, since: Instant) -> io::Result<Footprint> {
         let machine = Machine::listed_since(since)?;
-        let (mut footprint, mut sockets) = (Footprint::default(), BTreeSet::new());
+        // Each socket has the processes that hold it.
+        let (mut footprint, mut sockets) = (Footprint::default(), BTreeMap::new());
         let cgroup = Cgroup::of_root(&self.root)
             .map_err(io::Error::other)?
             .existing_child(&self.module);
@@ -140,15 +143,15 @@ impl Scope {
             .map_err(io::Error::other)?;
         let mut processes =
             BTreeSet::from_iter(members.into_iter().flatten().map(i32::cast_unsigned));
+        let mut units = BTreeMap::new();
         for unit in &self.units {
-            processes.extend(
-                machine
-                    .units
-                    .get(unit.trim_end_matches(".service"))
-                    .into_iter()
-                    .flatten(),
-            );
+            let members = machine.units.get(unit.trim_end_matches(".service"));
+            for process in members.into_iter().flatten() {
+                units.insert(*process, unit);
+                footprint.ports_of_units.entry(unit.clone()).or_default();
+            }
         }
+        processes.extend(units.keys());
         // The image of a container brings its own files.
         let is_contained =
             |process: &u32| machine.containers.iter().any(|it| it.1.contains(process));
@@ -194,9 +197,13 @@ impl Scope {
         footprint.work = processes.iter().filter_map(|it| work(*it)).sum();
         let mut own = Vec::new();
         let listed = SocketTable::scan(SocketTable::LISTENING, |it| {
-            match sockets.contains(&it.inode) {
-                true => own.push(it.local),
-                false => footprint.foreign.push(it.local),
+            let Some(holders) = sockets.get(&it.inode) else {
+                return footprint.foreign.push(it.local);
+            };
+            own.push(it.local);
+            for unit in holders.iter().filter_map(|holder| units.get(holder)) {
+                let ports = footprint.ports_of_units.entry((*unit).clone());
+                ports.or_default().insert(it.local.port());
             }
         });
         footprint.listeners = listed.is_ok().then_some(own);
@@ -256,17 +263,15 @@ impl Scope {
     fn scan_process(
         &self,
         process: u32,
-        sockets: &mut BTreeSet<u32>,
+        sockets: &mut BTreeMap<u32, Vec<u32>>,
         outside: &mut BTreeSet<String>,
     ) {
         let (mut mounts, mut output) = (None, Vec::new());
         for descriptor in open_files::descriptors(process).unwrap_or_default() {
             let path = descriptor.target.clone();
-            sockets.extend(
-                descriptor
-                    .socket()
-                    .and_then(|inode| u32::try_from(inode).ok()),
-            );
+            if let Some(Ok(inode)) = descriptor.socket().map(u32::try_from) {
+                sockets.entry(inode).or_default().push(process);
+            }
             if descriptor.number <= 2 {
                 output.push(path.clone());
             }

@@ -196,7 +196,7 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
         .as_ref()
         .is_some_and(|it| !it.rfs.directories.is_empty());
     ModuleProbes {
-        application: with_containers(member, module, report, run),
+        application: of_all_parts(member, module, report, run),
         service: match service {
             Some((_, probes)) if is_fresh => Some(probes),
             Some(_) => Some(unknown("the probes do not finish")),
@@ -230,8 +230,8 @@ pub(super) fn current(member: &Member, module: &ModuleName, report: &Report) -> 
     }
 }
 
-/// An engine confirms only the containers that have a health check, and a port only one of them.
-fn with_containers(
+/// An engine confirms only the containers that have a health check, and a port only the service that has it open.
+fn of_all_parts(
     member: &Member,
     module: &ModuleName,
     report: &Report,
@@ -242,8 +242,20 @@ fn with_containers(
         .probes
         .stack(module, run.map(|run| run.started_unix_ms));
     let state = entry.and_then(|entry| entry.found.ok());
-    let unchecked = state.map_or(Vec::new(), |state| state.unchecked);
-    Some(application::with_containers(
+    let mut unchecked = state.map_or(Vec::new(), |state| state.unchecked);
+    let (configuration, entry) = (report.configuration.as_ref()?, member.probes.entry(module));
+    let ports_of_units = match entry.service.is_some_and(|(probed, _)| Some(probed) == run) {
+        true => entry.ports_of_units,
+        // Until the first scan, no port counts for any service.
+        false => (configuration.units.names.iter())
+            .filter(|name| name.ends_with(".service"))
+            .map(|name| (name.clone(), Default::default()))
+            .collect(),
+    };
+    unchecked.extend(report.resources.as_ref()?.inspect(|all| {
+        application::unprobed_units(configuration, &report.checkers, all, &ports_of_units)
+    }));
+    Some(application::with_parts(
         result,
         &report.checkers,
         &unchecked,

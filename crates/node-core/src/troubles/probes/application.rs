@@ -1,8 +1,8 @@
 //! What the checkers of a module prove about its application.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use api::peer::v1::ProbeOutcome::{Confirmed, Failed, NotChecked, Pending, Unknown};
 use api::peer::v1::ProbeResult;
@@ -40,7 +40,7 @@ fn endpoints(checkers: &[Checker], addresses: &[IpAddr]) -> Vec<SocketAddr> {
 }
 
 /// The operator's test counts, and so does a checker that probes a virtual IP or whose failure has consequences for the application. Others
-/// may be only informative. A port confirms only one service, whereas a test or a program speaks for all.
+/// may be only informative.
 pub fn evaluate(
     configuration: &Configuration,
     checkers: &[Checker],
@@ -90,14 +90,7 @@ pub fn evaluate(
         };
         Some((rank, outcome.with(detail)))
     });
-    let results = Vec::from_iter(results);
-    let units = configuration.units.names.iter();
-    let services = units.filter(|name| name.ends_with(".service")).count();
-    let probed = results.len();
-    match results.into_iter().max_by_key(|(rank, _)| *rank) {
-        Some((0, _)) if probed < services => NotChecked.with(format!(
-            "a probe confirms only {probed} of its {services} services; add a test with `skcli module add --test`"
-        )),
+    match results.max_by_key(|(rank, _)| *rank) {
         Some((_, result)) => result,
         None if checkers.iter().any(Checker::is_optional) => NotChecked
             .with("the port of the probe for hangs is closed; if it has moved, change it in <tcp>"),
@@ -105,12 +98,33 @@ pub fn evaluate(
     }
 }
 
-/// Withdraws a confirmation while some containers are `unchecked`, unless a test or a program speaks for all.
-pub fn with_containers(
-    result: ProbeResult,
+/// The running services that have no port at which a probe of this server gets a response. Any probe speaks for a single service, which may
+/// have moved its port.
+pub fn unprobed_units(
+    configuration: &Configuration,
     checkers: &[Checker],
-    unchecked: &[String],
-) -> ProbeResult {
+    resources: &BTreeMap<ResourceName, Resource>,
+    ports_of_units: &BTreeMap<String, BTreeSet<u16>>,
+) -> Vec<String> {
+    let responds = |checker: &&Checker| {
+        let resource = resources.get(&checker.resource);
+        checker.has_protocol() && resource.is_some_and(|found| found.state == ResourceState::Up)
+    };
+    let responding = Vec::from_iter(checkers.iter().filter(responds).cloned());
+    let mut own = configuration.addresses();
+    own.extend([
+        IpAddr::from(Ipv4Addr::LOCALHOST),
+        Ipv6Addr::LOCALHOST.into(),
+    ]);
+    let probed = BTreeSet::from_iter(endpoints(&responding, &own).iter().map(SocketAddr::port));
+    let unprobed = ports_of_units
+        .iter()
+        .filter(|(_, ports)| ports_of_units.len() > 1 && ports.is_disjoint(&probed));
+    unprobed.map(|(unit, _)| unit.clone()).collect()
+}
+
+/// Withdraws a confirmation while some units or containers are `unchecked`, unless a test or a program speaks for all.
+pub fn with_parts(result: ProbeResult, checkers: &[Checker], unchecked: &[String]) -> ProbeResult {
     let speaks_for_all =
         |checker: &Checker| matches!(checker.probe, Probe::Test(_) | Probe::Custom { .. });
     match unchecked {
@@ -178,34 +192,51 @@ mod tests {
             (Failed, &[], &web, Failed),
         ] {
             assert_eq!(
-                with_containers(found.with(""), checkers, unchecked).outcome(),
+                with_parts(found.with(""), checkers, unchecked).outcome(),
                 expected
             );
         }
     }
 
     #[test]
-    fn regression_the_port_of_a_database_does_not_confirm_the_application_before_it() {
-        let database = r#"<tcp ident="a" protocol="mysql"><to addr="127.0.0.1" port="1"/></tcp>"#;
-        for (further, expected) in [
-            ("", NotChecked),
+    fn regression_the_ports_of_a_database_do_not_confirm_the_application_before_it() {
+        let probe = |protocol, port| {
+            format!(
+                r#"<tcp ident="p{port}" protocol="{protocol}"><to addr="127.0.0.1" port="{port}"/></tcp>"#
+            )
+        };
+        let open = r#"<tcp ident="open"><to addr="127.0.0.1" port="80"/></tcp>"#.to_owned();
+        let units = |count| {
+            let all = [("db", [3306, 3307]), ("shop", [80, 443])];
+            let some = all.into_iter().take(count);
+            BTreeMap::from_iter(some.map(|(unit, ports)| (unit.to_owned(), ports.into())))
+        };
+        for (checkers, count, expected) in [
+            (probe("mysql", 3306) + &probe("mysql", 3307), 2, "shop"),
+            (probe("mysql", 3306) + &open, 2, "shop"),
+            (probe("mysql", 3306) + &probe("http", 80), 2, ""),
+            (probe("mysql", 3306) + &probe("http", 443), 2, "shop"),
             (
-                r#"<tcp ident="b" protocol="http"><to addr="127.0.0.1" port="2"/></tcp>"#,
-                Confirmed,
+                probe("mysql", 3306) + &probe("http", 80).replace("127.", "10."),
+                2,
+                "shop",
             ),
-            (r#"<test with="true"/>"#, Confirmed),
+            (probe("mysql", 1), 1, ""),
         ] {
             let text = format!(
-                r#"<safe><service mode="mirror"><systemd><unit name="db"/><unit name="shop"/><unit name="a.timer"/></systemd>
-                <check>{database}{further}</check></service></safe>"#
+                r#"<safe><service mode="light"><user/><check>{checkers}</check></service></safe>"#
             );
             let configuration = Configuration::parse(&text).unwrap().0;
-            let checkers = &configuration.watching.checkers;
-            let names = || checkers.iter().map(|checker| checker.resource.clone());
+            let parsed = &configuration.watching.checkers;
+            let names = || parsed.iter().map(|checker| checker.resource.clone());
             let resources = checkers::Resources::new(names());
-            names().for_each(|name| resources.show(&name, Up, ""));
-            let result = evaluate(&configuration, checkers, &resources.snapshot());
-            assert_eq!(result.outcome(), expected, "{further}");
+            for name in names() {
+                let is_down = name.to_string().ends_with("p443");
+                resources.show(&name, if is_down { Down } else { Up }, "");
+            }
+            let states = resources.snapshot();
+            let unprobed = unprobed_units(&configuration, parsed, &states, &units(count));
+            assert_eq!(unprobed.join(" "), expected, "{checkers}");
         }
     }
 }

@@ -124,6 +124,7 @@ pub(super) async fn keep_probed(mut subject: Subject) {
                     .await;
                 prober.sample().publish(&subject, &report, &mut port_loss);
                 entry.probed_at = Some(Instant::now());
+                entry.ports_of_units = prober.footprint.ports_of_units.clone();
             }
         }
         entry.service = prober.as_ref().map(|it| (it.run, it.last.clone()));
