@@ -12,13 +12,17 @@ const BOOT_MAX: Duration = Duration::from_secs(8);
 const SETUP: &str = "runuser -u postgres -- pgbench -qi -s 50";
 /// The stop must not grow with the number or the size of the files.
 const MAIL: &str = "mkdir /srv/mail; cd /srv/mail; head -c 100000000 /dev/zero | split -a 6 -b 1000; head -c 3G /dev/zero >attachments";
-/// Does now what PostgreSQL and journald would write in the first minutes after a start.
-const SETTLE: &str = "runuser -u postgres -- sh -ec 'vacuumdb --quiet --all --analyze; psql -qc checkpoint'; journalctl --sync; sync -f /";
+/// Does now what autovacuum would do in the first minutes after a start.
+const SETTLE: &str =
+    "runuser -u postgres -- sh -ec 'vacuumdb --quiet --all --analyze; psql -qc checkpoint'";
 /// Lists the files that PostgreSQL has written within a round of autovacuum, which visits each database once a minute. Its next two rounds
 /// analyze the catalogs and rewrite their caches, at 200 KB for each database.
 const STILL_WRITTEN: &str = "find /var/lib/postgresql /sidekick-systems/*/files/var/lib/postgresql -type f -newermt '70 seconds ago' 2>/dev/null || true";
 const SETTLE_MAX: Duration = Duration::from_secs(480);
-const IDLE_MINUTES: usize = 3;
+/// What autovacuum has changed is still in PostgreSQL's buffers, and the next timed checkpoint would write it over several minutes.
+const FLUSH: &str = "runuser -u postgres -- psql -qc checkpoint; journalctl --sync; sync -f /";
+/// PostgreSQL's checkpoints and journald's syncs recur at this interval.
+const IDLE_MINUTES: usize = 5;
 const BENCH: &str = "runuser -u postgres -- pgbench -n -c 8 -T 10 | awk '/^tps/ { print $3 }'";
 const RECEIVED: &str =
     "cat /sys/class/net/lan?/statistics/rx_bytes | awk '{ sum += $1 } END { print sum }'";
@@ -62,6 +66,8 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
         written.trim().is_empty().then_some(()).ok_or(written)
     };
     testbed::wait::until("idle databases", SETTLE_MAX, is_idle).unwrap();
+    whole.inside("s1", FLUSH);
+    service.run("s1", FLUSH);
     let minute = |_| {
         let before = received();
         std::thread::sleep(Duration::from_secs(60));
@@ -70,7 +76,8 @@ fn release_optimized_a_whole_server_stops_briefly_and_rests_quietly() {
     };
     let (of_system, of_service): (Vec<_>, Vec<_>) = (0..IDLE_MINUTES).map(minute).unzip();
     println!("the idle system sends {of_system:.2?} MiB in consecutive minutes");
-    let (idle_mib, service_mib) = (median(of_system), median(of_service));
+    let mean = |minutes: Vec<f64>| minutes.iter().sum::<f64>() / IDLE_MINUTES as f64;
+    let (idle_mib, service_mib) = (mean(of_system), mean(of_service));
     let round = |_| {
         (
             number(whole.inside("s1", BENCH)),
