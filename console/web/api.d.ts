@@ -612,6 +612,7 @@ export interface Overview {
 export type PartKind = string;
 
 export interface PathOptions {
+  compose?: Array<string>;
   directories?: Array<string>;
   expect?: string;
   files?: Array<string>;

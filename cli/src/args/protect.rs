@@ -145,6 +145,9 @@ pub(crate) struct Add {
     /// Run this unit too, with its data and settings, which restarts the application; may be repeated
     #[arg(long, value_name = "UNIT")]
     pub(crate) unit: Vec<String>,
+    /// Run this Compose project too, with its volumes and files, which restarts the application; may be repeated
+    #[arg(long, value_name = "PROJECT")]
+    pub(crate) compose: Vec<String>,
     /// Replicate this directory, which restarts the application, or copy it as the content of a farm; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Vec<String>,

@@ -238,6 +238,7 @@ pub(super) async fn add(args: &Add, daemon: &DaemonClient, output: &Output) -> R
         local: args.local.clone(),
         logins: args.logins,
         units: args.unit.clone(),
+        compose: args.compose.clone(),
         test: args.test.clone().unwrap_or_default(),
         expect: args.expect.clone().unwrap_or_default(),
         dry_run,

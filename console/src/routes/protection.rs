@@ -273,12 +273,13 @@ struct PathOptions {
     local: Vec<String>,
     logins: bool,
     units: Vec<String>,
+    compose: Vec<String>,
     /// Replaces the module's test; `none` removes it.
     test: String,
     expect: String,
 }
 
-/// Adds units, paths or a test to a module; a unit or a directory restarts the application
+/// Adds units, projects, paths or a test to a module; a unit, project or directory restarts the application
 #[utoipa::path(post, path = "/api/v1/modules/{module}/paths", security(("bearer" = ["Protection/AddPaths"])), request_body = PathOptions)]
 async fn add_paths(
     change: Change,
@@ -293,6 +294,7 @@ async fn add_paths(
         local,
         logins,
         units,
+        compose,
         test,
         expect,
     } = options;
@@ -303,6 +305,7 @@ async fn add_paths(
         local,
         logins,
         units,
+        compose,
         test,
         expect,
         dry_run: change.is_dry_run,
@@ -311,6 +314,7 @@ async fn add_paths(
     let mut command = vec!["module", "add", &request.module];
     for (name, paths) in [
         ("--unit", &request.units),
+        ("--compose", &request.compose),
         ("--dir", &request.directories),
         ("--file", &request.files),
         ("--local", &request.local),

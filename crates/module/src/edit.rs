@@ -43,6 +43,13 @@ pub fn prepend(text: &str, name: &str, element: &str) -> Option<String> {
     Some(format!("{before}{element}{space}{}", &text[place.start..]))
 }
 
+/// Puts `element` in place of the first one that is called `name`. `None` if there is none.
+#[must_use]
+pub fn replace(text: &str, name: &str, element: &str) -> Option<String> {
+    let place = find(text, name)?;
+    Some([&text[..place.start], element, &text[place.end..]].concat())
+}
+
 /// Removes the first element that is called `name`, if there is one.
 #[must_use]
 pub fn without(text: &str, name: &str) -> String {

@@ -194,14 +194,22 @@ impl Application {
                 _ => String::new(),
             };
             sections.push(section(name, &attributes, elements));
-            sections.extend(self.compose.iter().filter(|_| name == "systemd").map(|it| {
-                let (engine, projects, directory) = (it.engine.name(), literal(&it.names()), literal(&it.directory.to_string_lossy()));
-                format!("    <compose engine=\"{engine}\" projects=\"{projects}\" dir=\"{directory}\"/>\n")
-            }));
+            let compose = self.compose_element().filter(|_| name == "systemd");
+            sections.extend(compose.map(|element| format!("    {element}\n")));
         }
         define_literals(format!(
             "{CREATED_BY_PROTECT}\n<safe>\n  <service mode=\"{mode}\">\n{}  </service>\n</safe>\n",
             sections.concat()
+        ))
+    }
+
+    /// `<compose>`, if it has containers.
+    pub fn compose_element(&self) -> Option<String> {
+        let compose = self.compose.as_ref()?;
+        let (engine, projects) = (compose.engine.name(), literal(&compose.names()));
+        let directory = literal(&compose.directory.to_string_lossy());
+        Some(format!(
+            r#"<compose engine="{engine}" projects="{projects}" dir="{directory}"/>"#
         ))
     }
 

@@ -68,8 +68,12 @@ pub struct Discover {
     pub connections: Vec<(Connection, Seen)>,
     /// Those of all modules.
     pub virtual_ips: Vec<IpAddr>,
-    /// The units are added to the module, which exists. They need no data of their own.
+    /// The units and projects are added to the module, which exists. They need no data of their own.
     pub is_addition: bool,
+    /// The containers that the module has already, if projects are added.
+    pub extended: Option<module::Compose>,
+    /// The directories that it replicates already.
+    pub replicated: Vec<PathBuf>,
 }
 
 /// Lists all units of an application, so that the daemon can ask its watcher about them.
@@ -95,13 +99,13 @@ struct Subject<'a> {
 
 impl Discover {
     pub(crate) fn run(mut self, root: &Path) -> Result<Application> {
-        if self.is_addition {
-            self.local.retain(|path| path.exists());
-        }
         let (systemd, containers) = (
             Systemd::of(root),
             containers::Containers::find(root, &mut self)?,
         );
+        if self.is_addition {
+            self.local.retain(|path| path.exists());
+        }
         let (contained, processes): (Vec<_>, Vec<_>) = processes::all()
             .into_iter()
             .partition(|process| containers.as_ref().is_some_and(|it| it.contain(process)));

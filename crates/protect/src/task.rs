@@ -14,10 +14,11 @@ use crate::application::Application;
 use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
 use crate::compose::lifecycle::{
-    AdoptStack, GuardStack, ReleaseImages, ReleaseStack, ResumeStack, StartStack, StopStack,
+    AdoptProjects, AdoptStack, GuardStack, ReleaseImages, ReleaseStack, ResumeStack, StartStack,
+    StopStack,
 };
 use crate::compose::observation::{
-    AuditStack, FindNeeds, ListProjects, ObserveStack, Project, StackState,
+    AuditStack, FindNeeds, ListMembers, ListProjects, ObserveStack, Project, StackState,
 };
 use crate::compose::standby::{Needs, PrepareStandby, Prepared};
 use crate::databases::{Existing, FindExisting};
@@ -158,9 +159,11 @@ tasks! {
     SendGuest -> (),
     DiscardGuest -> (),
     CancelMove -> bool,
+    ListMembers -> Vec<String>,
     ListProjects -> Vec<Project>,
     PrepareStandby -> Prepared,
     AdoptStack -> (),
+    AdoptProjects -> (),
     GuardStack -> (),
     StartStack -> Vec<String>,
     ResumeStack -> (),

@@ -36,7 +36,7 @@ fn regression_a_file_that_is_open_for_a_moment_is_reported_and_added() {
     site.until("s1", "! skcli cluster check >status && grep 'switchover web --wait 300 && skcli module add web --dir /srv/scans' status");
     site.run("module swap web --wait 30");
     for (options, text) in [
-        ("", "no unit, path or test is named"),
+        ("", "no unit, project, path or test is named"),
         ("--dir /srv/typo", "/srv/typo"),
         ("--dir /etc", "server itself"),
         ("--local $PWD/web/a", "cannot be local"),

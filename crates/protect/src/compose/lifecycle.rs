@@ -7,12 +7,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use module::Engine;
 use serde::{Deserialize, Serialize};
 
 use self::start::{Occasion, Start};
 use super::container::start_order;
-use super::engine::Client;
 use super::guard::Flag;
 use super::holding::Holds;
 use super::observation::ObserveStack;
@@ -32,6 +30,17 @@ impl AdoptStack {
             .and_then(|()| fs::set_permissions(directory, fs::Permissions::from_mode(0o700)))
             .at("create", directory)?;
         Record::first(stack, &observation::partition(stack)?.0)?.save(stack)
+    }
+}
+
+/// The same for further projects of a module that has containers. The stack has all projects.
+#[derive(Serialize, Deserialize)]
+pub struct AdoptProjects(pub Stack);
+
+impl AdoptProjects {
+    pub(crate) fn run(self, root: &Path) -> Result<()> {
+        let _lock = self.0.guard(root).lock()?;
+        Record::prepare_additions(&self.0, &observation::partition(&self.0)?.0)
     }
 }
 
@@ -165,10 +174,7 @@ pub struct ReleaseImages(pub String);
 
 impl ReleaseImages {
     pub(crate) fn run(self, root: &Path) -> Result<()> {
-        // A daemon with --root has no engine of its own.
-        let clients = Engine::ALL.map(Client).into_iter();
-        clients
-            .filter(|client| root == Path::new("/") && client.is_running())
+        observation::running_engines(root)
             .try_for_each(|client| Holds::of(&self.0, client)?.release_all())
     }
 }

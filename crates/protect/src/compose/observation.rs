@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use module::Engine;
+use module::{Engine, shell_words};
 use serde::{Deserialize, Serialize};
 
 use super::container::{Container, items, text};
@@ -221,10 +221,8 @@ impl AuditStack {
     pub(crate) fn run(self, root: &Path) -> Result<Option<Error>> {
         let (stack, (own, others)) = (&self.stack, partition(&self.stack)?);
         let record = Record::load(stack)?.unwrap_or_default();
-        let how_to_add = format!(
-            "skcli module config {}    # add its project to <compose>",
-            stack.module
-        );
+        let add = ["skcli", "module", "add", &stack.module];
+        let how_to_add = shell_words(&add) + " --compose PROJECT    # with its project";
         if let Err(error) =
             sidecar::require_owners(stack.client(), &record, (&own, &others), &how_to_add)
         {
@@ -232,16 +230,51 @@ impl AuditStack {
         }
         let lost = storage::unprotected(stack, &record, &own, &self.written)?;
         let lost = lost.or_else(|| storage::moved_project(stack, &own));
-        let neighbours = storage::neighbours(root, stack, &own, &others);
-        let next = how_to_add + ", after `skcli unprotect` if it has a module; or accept this";
+        let (reasons, neighbours): (Vec<_>, Vec<_>) =
+            storage::neighbours(root, stack, &own, &others)
+                .into_iter()
+                .unzip();
+        let of_compose = neighbours.iter().filter(|other| other.is_of_compose());
+        let projects = BTreeSet::from_iter(of_compose.map(|other| other.project()));
+        let options = projects.iter().flat_map(|name| ["--compose", name]);
+        let next = match projects.is_empty() {
+            true => "move it into a Compose file of the module, or accept this".to_owned(),
+            false => {
+                shell_words(&Vec::from_iter(add.into_iter().chain(options)))
+                    + "    # after `skcli unprotect`, if it has a module; or accept this"
+            }
+        };
         let jobs = jobs::left_behind(root, &own, &stack.coverage)?;
-        let apart = (!neighbours.is_empty()).then(|| Error::new(neighbours.join("; "), next));
+        let apart = (!reasons.is_empty()).then(|| Error::new(reasons.join("; "), next));
         let unsafe_engine = stack.client().require_safe_version().err();
         Ok(unsafe_engine
             .or(lost)
             .or(apart)
             .or(jobs::finding(&stack.module, &jobs)))
     }
+}
+
+/// Lists the IDs of the containers of these projects, in either engine.
+#[derive(Serialize, Deserialize)]
+pub struct ListMembers(pub Vec<String>);
+
+impl ListMembers {
+    pub(crate) fn run(self, root: &Path) -> Result<Vec<String>> {
+        let mut all = Vec::new();
+        for client in running_engines(root) {
+            all.extend(client.containers(None)?);
+        }
+        all.retain(|container| {
+            container.is_of_compose() && self.0.iter().any(|name| name == container.project())
+        });
+        Ok(all.iter().map(|member| member.id().to_owned()).collect())
+    }
+}
+
+/// A daemon with --root has no engine of its own.
+pub(super) fn running_engines(root: &Path) -> impl Iterator<Item = Client> {
+    let clients = Engine::ALL.map(Client).into_iter();
+    clients.filter(move |client| root == Path::new("/") && client.is_running())
 }
 
 /// Lists the running projects that belong to no module.
@@ -262,11 +295,7 @@ pub struct Project {
 impl ListProjects {
     pub(crate) fn run(self, root: &Path) -> Result<Vec<Project>> {
         let mut found = BTreeMap::new();
-        // A daemon with --root has no engine of its own.
-        for engine in Engine::ALL
-            .into_iter()
-            .filter(|it| root == Path::new("/") && Client(*it).is_running())
-        {
+        for Client(engine) in running_engines(root) {
             let (all, guarded) = (Client(engine).containers(None)?, blocked(root, engine));
             for container in all.iter().filter(|it| {
                 it.is_active()

@@ -152,13 +152,64 @@ pub(super) fn by_name(containers: &[Container]) -> BTreeMap<&str, &Container> {
         .collect()
 }
 
+fn add_missing<T>(present: &mut BTreeMap<String, T>, added: BTreeMap<String, T>) {
+    for (name, value) in added {
+        present.entry(name).or_insert(value);
+    }
+}
+
 impl Record {
     pub(super) fn file(stack: &Stack) -> StateFile {
         StateFile::new(stack.settings.directory.join("containers.json")).with_mode(0o600)
     }
 
+    /// Holds the first record of further projects until the module has them. The present configuration would drop them from the main file.
+    fn file_of_additions(stack: &Stack) -> StateFile {
+        StateFile::new(stack.settings.directory.join("added.json")).with_mode(0o600)
+    }
+
+    /// The additions, once `stack` has their projects.
+    fn due_additions(stack: &Stack) -> Result<Option<Record>> {
+        let is_due = |added: &Record| {
+            let mut entries = added.containers.values();
+            entries.all(|entry| stack.settings.projects.contains(&entry.project))
+        };
+        Ok(Record::read(&Record::file_of_additions(stack))?.filter(is_due))
+    }
+
+    /// Call it at a start. If the module still lacks the projects then, their addition has failed.
+    pub(super) fn drop_refused_additions(stack: &Stack) -> Result<()> {
+        let file = Record::file_of_additions(stack);
+        match Record::due_additions(stack)? {
+            Some(_) => Ok(()),
+            None => file.remove().at("remove", file.path()),
+        }
+    }
+
+    /// Records those `containers` whose projects the module does not have yet.
+    pub(super) fn prepare_additions(stack: &Stack, containers: &[Container]) -> Result<()> {
+        let present = Record::read(&Record::file(stack))?.unwrap_or_default();
+        let known = BTreeSet::from_iter(present.containers.values().map(|entry| &entry.project));
+        let mut added = Record::first(stack, containers)?;
+        added.version = VERSION;
+        added
+            .containers
+            .retain(|_, entry| !known.contains(&entry.project));
+        let file = Record::file_of_additions(stack);
+        file.write_json(&added).at("write", file.path())
+    }
+
     pub(super) fn load(stack: &Stack) -> Result<Option<Record>> {
-        let file = Record::file(stack);
+        let mut found = Record::read(&Record::file(stack))?;
+        if let Some((record, added)) = found.as_mut().zip(Record::due_additions(stack)?) {
+            add_missing(&mut record.containers, added.containers);
+            add_missing(&mut record.resources.volumes, added.resources.volumes);
+            add_missing(&mut record.resources.networks, added.resources.networks);
+        }
+        Ok(found)
+    }
+
+    fn read(file: &StateFile) -> Result<Option<Record>> {
         let parse = |bytes: Vec<u8>| {
             Record::parse(&bytes).ok_or_else(|| {
                 Error::new(format!("{} is damaged, or from a later release", file.path().display()), "skcli cluster status    # if the releases are equal, remove that file, and create the containers with Compose")
@@ -177,10 +228,14 @@ impl Record {
     pub(super) fn save(&mut self, stack: &Stack) -> Result<()> {
         self.version = VERSION;
         let file = Record::file(stack);
-        if Record::load(stack).ok().flatten().as_ref() == Some(self) {
-            return Ok(());
+        if Record::read(&file).ok().flatten().as_ref() != Some(self) {
+            file.write_json(self).at("write", file.path())?;
         }
-        file.write_json(self).at("write", file.path())
+        let added = Record::file_of_additions(stack);
+        match Record::due_additions(stack)? {
+            Some(_) => added.remove().at("remove", added.path()),
+            None => Ok(()),
+        }
     }
 
     /// The record of containers that have run without a module. Those that are stopped stay so.

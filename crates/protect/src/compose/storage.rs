@@ -300,15 +300,15 @@ pub(crate) fn changed_files(
 
 /// A sentence for each of the `others` that shares a network with the `own` containers. One of another module counts also while it is
 /// stopped, because it then runs on the other server.
-pub(crate) fn neighbours(
+pub(crate) fn neighbours<'a>(
     root: &Path,
     stack: &Stack,
     own: &[Container],
-    others: &[Container],
-) -> Vec<String> {
+    others: &'a [Container],
+) -> Vec<(String, &'a Container)> {
     let networks = BTreeSet::from_iter(own.iter().flat_map(|it| it.networks().into_keys()));
     let guarded = Vec::from_iter(super::guard::blocked(root, stack.settings.engine));
-    let risk = |other: &Container| {
+    let risk = |other: &'a Container| {
         let mut shared = other.networks().into_keys();
         let network = shared.find(|name| networks.contains(name))?;
         let but = match guarded
@@ -321,10 +321,9 @@ pub(crate) fn neighbours(
             None if other.is_active() => "would not follow a failover".to_owned(),
             None => return None,
         };
-        Some(format!(
-            "the container {} is in the network {network} too, but {but}",
-            other.name()
-        ))
+        let name = other.name();
+        let why = format!("the container {name} is in the network {network} too, but {but}");
+        Some((why, other))
     };
     others
         .iter()

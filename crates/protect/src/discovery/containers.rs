@@ -24,6 +24,7 @@ const SOURCE_ENTRIES_MAX: usize = 32;
 const SOURCE_BYTES_MAX: u64 = 2 << 20;
 /// What each file counts for at least.
 const FILE_BYTES_MIN: u64 = 4096;
+const ONE_ENGINE: &str = "the projects of one module need the same engine";
 
 pub(super) struct Containers {
     stack: Stack,
@@ -31,6 +32,8 @@ pub(super) struct Containers {
     others: Vec<Container>,
     record: Record,
     storage: Storage,
+    /// The module has some of these projects already, and replicates their record.
+    is_extended: bool,
 }
 
 fn engine_of(root: &Path, names: &BTreeSet<String>) -> Result<Engine> {
@@ -54,7 +57,7 @@ fn engine_of(root: &Path, names: &BTreeSet<String>) -> Result<Engine> {
     Engine::ALL.into_iter().find(runs_all).ok_or_else(|| {
         let why = match names.iter().find(|name| running.iter().all(|it| it.name != **name)) {
             Some(name) => format!("no Compose project {name:?} runs in the Docker or Podman of root; rootless engines and the snap of Docker are not supported"),
-            None => "the projects of one module need the same engine".to_owned(),
+            None => ONE_ENGINE.to_owned(),
         };
         Error::new(why, "skcli protect    # lists the projects that run here")
     })
@@ -66,15 +69,26 @@ impl Containers {
         if request.projects.is_empty() {
             return Ok(None);
         }
-        let settings = Compose {
-            engine: engine_of(root, &request.projects)?,
-            projects: request.projects.clone(),
+        let engine = engine_of(root, &request.projects)?;
+        let mut settings = request.extended.clone().unwrap_or(Compose {
+            engine,
+            projects: BTreeSet::new(),
             directory: Path::new(Compose::RECORDS).join(&request.module),
-        };
+        });
+        if settings.engine != engine {
+            return Err(Error::new(
+                ONE_ENGINE,
+                "skcli protect    # for a module of their own",
+            ));
+        }
+        settings.projects.extend(request.projects.clone());
         let mut stack = Stack {
             module: request.module.clone(),
             settings,
-            coverage: Coverage::default(),
+            coverage: Coverage {
+                replicated: request.replicated.clone(),
+                ..Coverage::default()
+            },
             addresses: Vec::new(),
         };
         stack
@@ -138,6 +152,7 @@ impl Containers {
             others,
             record,
             storage,
+            is_extended: request.extended.is_some(),
         };
         found.require_no_unit(root)?;
         Ok(Some(found))
@@ -221,11 +236,11 @@ impl Containers {
     /// Call it before the search for data.
     pub(super) fn add_record(&self, hints: &mut settings::Hints, found: &mut Application) {
         let directory = &self.stack.settings.directory;
-        found.replicated.insert(
-            directory.clone(),
-            "the definitions of the containers".to_owned(),
-        );
-        found.sizes.insert(directory.clone(), 0);
+        if !self.is_extended {
+            let why = "the definitions of the containers".to_owned();
+            found.replicated.insert(directory.clone(), why);
+            found.sizes.insert(directory.clone(), 0);
+        }
         if found.units.is_empty() {
             // The other paths in a Compose file are those of its containers.
             hints.mentioned.clear();
@@ -331,7 +346,7 @@ impl Containers {
         found.risks.extend(
             storage::neighbours(root, &self.stack, &self.own, &self.others)
                 .into_iter()
-                .map(|it| it + "; name its project with a further --compose"),
+                .map(|(why, _)| why + "; name its project with a further --compose"),
         );
         let coverage = Coverage {
             replicated: found.replicated.keys().cloned().collect(),

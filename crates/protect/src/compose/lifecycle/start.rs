@@ -42,6 +42,7 @@ impl<'a> Start<'a> {
     pub(super) fn run(stack: &'a Stack, root: &'a Path, occasion: Occasion) -> Result<Vec<String>> {
         let client = stack.client();
         client.start(root)?;
+        Record::drop_refused_additions(stack)?;
         let recorded = Record::load(stack)?;
         let is_first = recorded.is_none();
         let mut start = Start {

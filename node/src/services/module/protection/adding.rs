@@ -63,9 +63,10 @@ pub(super) async fn add(
         let check = CheckAddedDirectories(system, named.directories.clone());
         task::run(&member, primary, WHAT, check).await?;
     }
-    let mut found = match named.units.is_empty() {
-        true => measure(&member, primary, named).await?,
-        false => {
+    let adds_programs = has_programs(&named);
+    let mut found = match adds_programs {
+        false => measure(&member, primary, named).await?,
+        true => {
             named.has_logins = adds_logins.then_some(true);
             Box::pin(units::discover(&member, primary, known, named)).await?
         }
@@ -98,12 +99,14 @@ pub(super) async fn add(
         };
         task::run(&member, primary, WHAT, all).await?;
     }
-    if !found.units.is_empty() {
+    if adds_programs {
         let new = new.configuration();
-        let preparation = units::Preparation::plan(&member, servers, &request, new, &found).await?;
+        let preparation =
+            units::Preparation::plan(&member, servers, &request, [known, new], &found).await?;
         lines = preparation.lines(&request, new, &found);
         if !request.dry_run {
-            preparation.apply(&member, module, new, &found).await?;
+            let applied = preparation.apply(&member, module, [known, new], &found);
+            Box::pin(applied).await?;
         }
     } else if !found.replicated.is_empty() || !found.compared.is_empty() {
         let wanted = Inspect {
@@ -156,7 +159,7 @@ pub(super) async fn add(
     if !request.dry_run {
         reply = configure(false).await.map_err(|it| it.after(&lines))?;
     }
-    if found.units.is_empty() {
+    if !adds_programs {
         return Ok(reply.followed_by(lines));
     }
     // New directories have restarted it already. The advice is to restart it.
@@ -193,8 +196,12 @@ fn only_named() -> Choice {
     Choice::Paths(["/".into()].into())
 }
 
+fn has_programs(named: &Discover) -> bool {
+    !named.units.is_empty() || !named.projects.is_empty()
+}
+
 fn is_empty(named: &Discover) -> bool {
-    named.units.is_empty()
+    !has_programs(named)
         && named.directories.is_empty()
         && named.files.is_empty()
         && named.local.is_empty()
@@ -247,9 +254,9 @@ async fn add_to_farm(
     request: &AddPathsRequest,
 ) -> Result<ChangeReply, Refusal> {
     let (member, module) = (require_member(daemon, WHAT)?, &record.name);
-    if request.logins || !request.units.is_empty() {
+    if request.logins || !request.units.is_empty() || !request.compose.is_empty() {
         return Err(
-            Refusal::invalid(WHAT, "only a mirror takes --logins and --unit")
+            Refusal::invalid(WHAT, "only a mirror takes --logins, --unit and --compose")
                 .next(format!("skcli module config {module} --export DIRECTORY")),
         );
     }
@@ -289,16 +296,19 @@ async fn add_to_farm(
     Ok(reply.followed_by(has_files.then_some(follows)))
 }
 
-/// The units and paths of the options that the module does not have yet.
+/// The units, projects and paths of the options that the module does not have yet.
 fn new_parts(request: &AddPathsRequest, old: &Configuration) -> Result<Discover, Refusal> {
     let lists = absolute([&request.directories, &request.files, &request.local])?;
     if lists.iter().all(Vec::is_empty)
         && !request.logins
         && request.units.is_empty()
+        && request.compose.is_empty()
         && request.test.is_empty()
     {
-        return Err(Refusal::invalid(WHAT, "no unit, path or test is named")
-            .next(format!("skcli module coverage {}", request.module)));
+        return Err(
+            Refusal::invalid(WHAT, "no unit, project, path or test is named")
+                .next(format!("skcli module coverage {}", request.module)),
+        );
     }
     let [mut directories, mut files, mut local] = lists;
     let is_replicated = |path: &PathBuf| old.rfs.directories.iter().any(|it| path.starts_with(it));
@@ -341,8 +351,12 @@ fn new_parts(request: &AddPathsRequest, old: &Configuration) -> Result<Discover,
         true => old.units.names.contains(typed),
         false => old.units.has(typed),
     };
+    let is_new = |name: &&String| old.compose.iter().all(|had| !had.projects.contains(*name));
     Ok(Discover {
         module: request.module.clone(),
+        projects: request.compose.iter().filter(is_new).cloned().collect(),
+        extended: old.compose.clone(),
+        replicated: old.rfs.directories.clone(),
         units: Vec::from_iter(request.units.iter().filter(|unit| !has_unit(unit)).cloned()),
         directories,
         files,

@@ -12,6 +12,7 @@ use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::{ChangeDirectories, SetWanted};
 use consensus::state::{ClusterState, Command, MirrorRecord, Outline, ServerId, Wanted};
+use protect::compose::observation::ListMembers;
 
 use super::planned;
 use super::preflight::request_of;
@@ -30,6 +31,7 @@ use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::disk_threads::{COPIES, STATE};
 use crate::services::rpc::lookup::{newest_mirror, require_member};
 use crate::services::rpc::refusal::Refusal;
+use crate::services::rpc::task;
 use crate::shell::open_files::{Bypass, about, find_bypass};
 
 const WHAT: &str = "the directories were not changed";
@@ -50,6 +52,8 @@ pub(super) struct DirectoryChange {
     local_paths: Vec<String>,
     /// The units of the new configuration.
     units: Vec<String>,
+    /// Its Compose projects.
+    projects: Vec<String>,
 }
 
 impl DirectoryChange {
@@ -72,6 +76,9 @@ impl DirectoryChange {
             removed: without(&record.directories, new),
             local_paths: [&request_of(configuration).local_paths, new].concat(),
             units: configuration.units.names.clone(),
+            projects: (configuration.compose.iter())
+                .flat_map(|compose| compose.projects.clone())
+                .collect(),
         };
         let name = &record.name;
         for (added, removed) in change
@@ -279,6 +286,7 @@ impl DirectoryChange {
         ControlRequest {
             directories: self.added.clone(),
             units: self.units.clone(),
+            projects: self.projects.clone(),
             ..numbered(
                 Verb::AddDirectories,
                 self.record.name.as_str(),
@@ -526,8 +534,27 @@ pub(crate) async fn here(
             .map(search)
             .collect::<std::io::Result<Vec<_>>>()
     });
-    let mut risks = Vec::new();
-    for (directory, bypass) in users.await?.into_iter().flatten() {
+    let (users, mut risks) = (
+        Vec::from_iter(users.await?.into_iter().flatten()),
+        Vec::new(),
+    );
+    let containers = match users.is_empty() || request.projects.is_empty() {
+        true => Vec::new(),
+        false => {
+            task::run(
+                &member,
+                member.id(),
+                WHAT,
+                ListMembers(request.projects.clone()),
+            )
+            .await?
+        }
+    };
+    let is_contained = |process| {
+        let groups = about(process, "cgroup").unwrap_or_default();
+        containers.iter().any(|id| groups.contains(id))
+    };
+    for (directory, bypass) in users {
         // A socket or timer starts the service of its name.
         let is_of_module = |unit: &String| {
             let mut own = request
@@ -537,7 +564,10 @@ pub(crate) async fn here(
             own.any(|own| own == Path::new(unit))
         };
         let (user, remedy, is_login) = match bypass {
-            // The module stops its units before it mounts a directory.
+            // The module stops its units and containers before it mounts a directory.
+            Bypass::Process(holder) | Bypass::Volume(holder, _) if is_contained(holder.process) => {
+                continue;
+            }
             Bypass::Process(holder) if holder.unit.as_ref().is_some_and(is_of_module) => continue,
             Bypass::Process(it) | Bypass::Volume(it, _) => {
                 let is_login =

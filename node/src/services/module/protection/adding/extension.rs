@@ -70,6 +70,10 @@ fn edit(
             };
         }
     }
+    if let Some(compose) = found.compose_element() {
+        text = module::replace(&text, "compose", &compose)
+            .or_else(|| module::prepend(&text, "rfs", &compose))?;
+    }
     Some(module::define_literals(text))
 }
 
@@ -104,4 +108,29 @@ fn a_database_goes_before_the_units_and_a_test_replaces_the_former_one() {
     assert!(text.contains("mysql_3306"));
     let text = edit(&text, &new, Application::default(), Some(None)).unwrap();
     assert_eq!(read(&text).test(), None);
+}
+
+#[test]
+fn projects_join_units_and_other_projects() {
+    let shop = Application {
+        units: vec!["shop.service".to_owned()],
+        replicated: [("/srv/shop".into(), String::new())].into(),
+        ..Application::default()
+    };
+    let read = |text: &str| Configuration::parse(text).unwrap().0;
+    let mut text = shop.configuration(None);
+    for (projects, directory) in [("wiki", "/srv/record"), ("proxy wiki", "/srv/certificates")] {
+        let found = Application {
+            compose: Some(module::Compose {
+                engine: module::Engine::Docker,
+                projects: projects.split(' ').map(str::to_owned).collect(),
+                directory: "/srv/record".into(),
+            }),
+            replicated: [(directory.into(), String::new())].into(),
+            ..Application::default()
+        };
+        text = edit(&text, &read(&text), found.clone(), None).unwrap();
+        assert_eq!(read(&text).compose, found.compose);
+    }
+    assert_eq!(read(&text).rfs.directories.len(), 3);
 }

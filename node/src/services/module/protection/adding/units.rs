@@ -1,4 +1,4 @@
-//! `skcli module add --unit`: finds what belongs to further units as `protect` does, and prepares the standby for them.
+//! `skcli module add --unit` and `--compose`: finds what belongs to further units and projects as `protect` does, and prepares the standby for them.
 
 use std::path::Path;
 
@@ -7,12 +7,16 @@ use api::v1::AddPathsRequest;
 use consensus::state::ServerId;
 use module::Configuration;
 use protect::application::Application;
+use protect::compose::Stack;
+use protect::compose::lifecycle::{AdoptProjects, AdoptStack};
+use protect::compose::standby::{PrepareStandby, Prepared};
 use protect::coverage::Coverage;
 use protect::discovery::Discover;
 use protect::inventory::Inspect;
 use protect::standby::{CheckStandby, OwnData, Vacate};
 
 use super::super::adjustment::{Adjustment, Numbers};
+use super::super::containers;
 use super::super::matching::require_numbers;
 use super::super::mirrors::{risks, standby_steps, to_create};
 use super::super::proposal::{self, WHAT};
@@ -21,7 +25,7 @@ use crate::services::observer::readiness::renewed_everywhere;
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
 
-/// What the units bring that `old` lacks. `named` has the new units and paths.
+/// What the units and projects of `named` bring that `old` lacks.
 pub(super) async fn discover(
     member: &Member,
     primary: ServerId,
@@ -30,14 +34,14 @@ pub(super) async fn discover(
 ) -> Result<Application, Refusal> {
     let module = named.module.clone();
     if old.is_whole_server() || old.has_own_address() {
-        let why = format!("{module} runs a whole server or a guest, and no units of its host");
+        let why = format!("{module} runs a whole server or a guest, and no programs of its host");
         return Err(
             Refusal::invalid(WHAT, why).next("skcli protect    # for a module of their own")
         );
     }
     // Only the watcher of that server knows the units.
     if primary != member.id() {
-        let why = format!("the units must run on the primary of {module}");
+        let why = format!("they must run on the primary of {module}");
         return Err(Refusal::not_now(WHAT, why)
             .next(format!("repeat the command on {}", member.name_of(primary))));
     }
@@ -71,7 +75,8 @@ pub(super) async fn discover(
     found
         .local
         .retain(|path, _| !old.rfs.directories.contains(path));
-    found.risks.extend(found.replicated.is_empty().then(|| {
+    let has_no_data = found.replicated.is_empty() && !found.units.is_empty();
+    found.risks.extend(has_no_data.then(|| {
         "no further data was found; if they keep any outside the mirror, add --dir DIRECTORY"
             .to_owned()
     }));
@@ -120,7 +125,8 @@ fn require_fit(module: &str, old: &Configuration, found: &Application) -> Result
         .addresses()
         .first()
         .map_or("none".to_owned(), ToString::to_string);
-    let projects = old.compose.iter().flat_map(|compose| &compose.projects);
+    let compose = found.compose.as_ref().or(old.compose.as_ref());
+    let projects = compose.iter().flat_map(|compose| &compose.projects);
     let words = (["skcli", "protect"].into_iter())
         .chain(
             found
@@ -162,10 +168,50 @@ async fn require_unused_on(
     )))
 }
 
+/// The standby may have containers of the `old` projects, from earlier failovers. Those of the others would be replaced unnoticed.
+async fn check_engine(
+    member: &Member,
+    standby: ServerId,
+    mut stack: Stack,
+    old: &Configuration,
+    found: &Application,
+) -> Result<Prepared, Refusal> {
+    let check = async |stack: &Stack, needs| {
+        let request = PrepareStandby {
+            stack: stack.clone(),
+            needs,
+            is_dry_run: true,
+            pulls: false,
+        };
+        task::run(member, standby, WHAT, request).await
+    };
+    let missing = check(&stack, found.needs.clone()).await?.missing;
+    let (projects, mut needs) = (&mut stack.settings.projects, found.needs.clone());
+    projects.retain(|name| old.compose.iter().all(|had| !had.projects.contains(name)));
+    needs.names.clear();
+    let containers = check(&stack, needs).await?.containers;
+    if containers.is_empty() {
+        return Ok(Prepared {
+            missing,
+            containers,
+        });
+    }
+    let name = member.name_of(standby);
+    let why = format!("{name} has containers of that project too, which would be replaced");
+    let words = [stack.settings.engine.name(), "rm"].into_iter();
+    let words = Vec::from_iter(words.chain(containers.iter().map(String::as_str)));
+    Err(Refusal::not_now(WHAT, why).next(format!(
+        "{}    # on {name}, unless that server has the data to keep; their volumes will be saved",
+        module::shell_words(&words)
+    )))
+}
+
 /// The changes of the standby.
 pub(super) struct Preparation {
     adjustment: Adjustment,
     data: Vec<OwnData>,
+    /// With the images that it lacks, if projects are added.
+    engine: Option<Prepared>,
 }
 
 impl Preparation {
@@ -174,9 +220,13 @@ impl Preparation {
         member: &Member,
         servers @ [_, standby]: [ServerId; 2],
         request: &AddPathsRequest,
-        new: &Configuration,
+        [old, new]: [&Configuration; 2],
         found: &Application,
     ) -> Result<Preparation, Refusal> {
+        let engine = match found.compose.as_ref().and(Stack::of(&request.module, new)) {
+            Some(stack) => Some(check_engine(member, standby, stack, old, found).await?),
+            None => None,
+        };
         let mut matching = found.matching.clone();
         matching.ignored = Coverage::of(new).matching.ignored;
         let directories = found.replicated.keys().map(|path| to_create(path, new));
@@ -210,7 +260,11 @@ impl Preparation {
                 "{stop}    # on {name}, if that data is not needed; it will be saved"
             )));
         }
-        Ok(Preparation { adjustment, data })
+        Ok(Preparation {
+            adjustment,
+            data,
+            engine,
+        })
     }
 
     pub(super) fn lines(
@@ -220,7 +274,8 @@ impl Preparation {
         found: &Application,
     ) -> Plan {
         let (module, address) = (&request.module, new.addresses().first().copied());
-        let steps = standby_steps(found, &self.adjustment, None, &self.data, module, false);
+        let engine = self.engine.as_ref();
+        let steps = standby_steps(found, &self.adjustment, engine, &self.data, module, false);
         let mut lines = Plan::from_iter(proposal::findings(found, address, module, false));
         lines.extend(steps.into_iter().map(super::line_of(request)));
         lines.extend(risks(found, &self.adjustment, address));
@@ -236,7 +291,7 @@ impl Preparation {
         self,
         member: &Member,
         module: &str,
-        new: &Configuration,
+        [old, new]: [&Configuration; 2],
         found: &Application,
     ) -> Result<(), Refusal> {
         let vacate = Vacate {
@@ -244,9 +299,23 @@ impl Preparation {
             units: new.units.names.clone(),
             data: self.data,
         };
-        task::run(member, self.adjustment.target.id, WHAT, vacate).await?;
+        let (standby, stack) = (
+            self.adjustment.target.id,
+            self.engine.and(Stack::of(module, new)),
+        );
+        task::run(member, standby, WHAT, vacate).await?;
+        if let Some(stack) = stack.clone() {
+            containers::supply(member, standby, WHAT, stack, found.needs.clone()).await?;
+        }
         self.adjustment
             .apply(member, WHAT, module, found.enabled.clone())
-            .await
+            .await?;
+        match stack {
+            Some(stack) if old.compose.is_some() => {
+                task::run(member, member.id(), WHAT, AdoptProjects(stack)).await
+            }
+            Some(stack) => task::run(member, member.id(), WHAT, AdoptStack(stack)).await,
+            None => Ok(()),
+        }
     }
 }

@@ -68,3 +68,52 @@ fn jobs_neighbours_and_the_command_of_redis_count() {
     pair.until("s2", "docker exec notes redis-cli get order | grep -x 42");
     pair.run("s2", "systemctl is-active notes-tidy.timer");
 }
+
+/// Each project counts its starts in its data. `gate` also has a job that has finished, and `idle` has no data.
+const COUNTING: &str = r#"tar --create /bin/busybox --dereference 2>/dev/null | docker import - site:1
+docker network create edge
+project() {
+    mkdir -p /opt/$1; cd /opt/$1
+    echo "{services: {$1: {image: 'site:1', container_name: $1, restart: always, stop_signal: SIGKILL, networks: [$2], volumes: [$3],
+        command: [/bin/busybox, sh, -c, 'echo start >>/data/starts; exec /bin/busybox sleep 1d']}$4}, volumes: {state: {}}, networks: {edge: {external: true}}}" >compose.yaml
+    docker compose up -d
+}
+project notes edge 'state:/data'
+project gate 'edge, default' 'state:/data' ", job: {image: 'site:1', volumes: ['state:/data'], command: [/bin/busybox, sh, -c, 'echo ran >>/data/job']}"
+project idle default ''
+printf '[Service]\nExecStart=sleep 1d\nStateDirectory=clock\n' >/etc/systemd/system/clock.service; systemctl start clock; touch /var/lib/clock/state"#;
+
+#[test]
+#[ignore = "needs a lab"]
+fn projects_are_added_to_a_running_module() {
+    let docker = "apt-get install --no-install-recommends docker.io docker-cli docker-compose busybox-static";
+    let pair = Pair::prepared(Image::Engines, [docker, docker]);
+    pair.run("s1", COUNTING);
+    pair.form_cluster();
+    pair.run("s1", "skcli protect clock --address 10.77.1.100 --yes");
+    pair.fails(
+        "s1",
+        "skcli module add clock --compose nothing --yes",
+        "no Compose project \"nothing\" runs",
+    );
+    pair.run("s1", "skcli module add clock --compose notes --yes");
+    pair.follow_advice("s1", "gate is in the network edge too");
+    pair.wait_healthy();
+    let add = "skcli module add clock --compose idle --compose gate --yes";
+    pair.run("s1", add);
+    assert!(pair.run("s1", add).contains("nothing to do"));
+    pair.wait_healthy();
+    let state = "for name in notes gate; do docker exec $name /bin/busybox sh -c 'echo order >>/data/orders; /bin/busybox sync /data/orders'; done
+        docker ps --format '{{.Names}}' | sort | xargs; cd /var/lib/docker/volumes; cat gate_state/_data/job; cat {gate,notes}_state/_data/orders | wc -l";
+    assert_eq!(pair.run("s1", state), "gate idle notes\nran\n2");
+
+    pair.cut("s1");
+    pair.until(
+        "s2",
+        "[ $(docker ps -q | wc -l) = 3 ] && systemctl is-active clock",
+    );
+    assert_eq!(pair.run("s2", state), "gate idle notes\nran\n4");
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.run("s1", "[ -z \"$(docker ps -q)\" ]");
+}
