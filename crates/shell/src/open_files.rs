@@ -300,7 +300,7 @@ impl Search {
         theirs: Option<&Mounts>,
         access: Access,
     ) -> io::Result<Option<HolderUse>> {
-        if is_about_to_start(process) {
+        if is_child_without_own_program(process) {
             return Ok(None);
         }
         let (name, mounts) = (process.to_string(), theirs.unwrap_or(&self.ours));
@@ -331,7 +331,7 @@ impl Search {
 
 /// True for a child of this daemon that has not begun its own program yet: until then it has all files of the daemon open. Also
 /// true for one that is exiting, which loses its program before its files and its working directory.
-fn is_about_to_start(process: u32) -> bool {
+fn is_child_without_own_program(process: u32) -> bool {
     let program = |process: &str| fs::read_link(format!("/proc/{process}/exe")).ok();
     let theirs = program(&process.to_string());
     (theirs.is_none() || theirs == program("self"))
