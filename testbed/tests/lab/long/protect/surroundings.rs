@@ -196,7 +196,7 @@ fn a_gateway_keeps_its_replies_and_the_settings_of_its_host() {
     pair.wait_echo("10.77.1.100");
     pair.run("s2", is_append_only);
     pair.power_on("s1");
-    pair.wait_healthy();
+    pair.until("s2", "skcli module status gate | grep 'SECOND (Ready)'");
     pair.run("s2", "skcli unprotect gate --yes");
     for server in ["s1", "s2"] {
         pair.until(server, is_append_only);

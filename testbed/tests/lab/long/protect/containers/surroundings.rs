@@ -81,7 +81,7 @@ project() {
 project notes edge 'state:/data'
 project gate 'edge, default' 'state:/data' ", job: {image: 'site:1', volumes: ['state:/data'], command: [/bin/busybox, sh, -c, 'echo ran >>/data/job']}"
 project idle default ''
-printf '[Service]\nExecStart=sleep 1d\nStateDirectory=clock\n' >/etc/systemd/system/clock.service; systemctl start clock; touch /var/lib/clock/state"#;
+printf '[Service]\nExecStart=sleep 1d\nStateDirectory=clock\n' >/etc/systemd/system/clock.service; install -D /dev/null /var/lib/clock/state; systemctl start clock"#;
 
 #[test]
 #[ignore = "needs a lab"]
