@@ -1,8 +1,12 @@
 //! The settings of a server that an application depends on, as they are in effect. No file of a module holds them, so they are compared
 //! here, and copied only on request: they apply to everything on the other server.
 
+mod authorities;
+mod names;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
@@ -15,7 +19,7 @@ use crate::error::{Context as _, Error, Result};
 use crate::guard::Guard;
 use crate::system::firewall::{self, Duty};
 use crate::systemd::{Systemd, is_among};
-use crate::{processes, standby, tree};
+use crate::{host_name, processes, standby, tree};
 
 const KERNEL: &str = "/proc/sys";
 /// It sorts after `99-sysctl.conf`.
@@ -24,6 +28,8 @@ const FORWARDING: [&str; 2] = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forward
 const NAMES_OF_SERVER: [&str; 2] = ["kernel/domainname", "kernel/hostname"];
 const LOCALE_FILES: [&str; 2] = ["/etc/locale.conf", "/etc/default/locale"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// Of `/etc/hosts`, and of the files of authorities.
+const NAMES_MAX: usize = 256;
 const DIGEST_DIGITS: usize = 8;
 const NONE: &str = "none";
 
@@ -38,6 +44,10 @@ pub enum Setting {
     Locale,
     /// A digest of the public keys of sshd.
     HostKeys,
+    /// The addresses of this name in `/etc/hosts`.
+    Name(String),
+    /// The certificates in this file of added authorities.
+    Authority(String),
     /// The present rule of the time zone, which is the last line of its file. It counts only if a server has no name for the zone.
     ZoneRule,
     /// Whether the firewall translates addresses. Its rules name interfaces and addresses of one server, so they are never copied.
@@ -94,6 +104,8 @@ impl std::fmt::Display for Setting {
             Setting::TimeZone | Setting::ZoneRule => "the time zone".to_owned(),
             Setting::Locale => "the locale".to_owned(),
             Setting::HostKeys => "the SSH host key".to_owned(),
+            Setting::Name(name) => format!("{name} in {}", names::FILE),
+            Setting::Authority(name) => format!("the certificate authority {name}"),
             Setting::Translation => "NAT in the firewall".to_owned(),
         })
     }
@@ -166,6 +178,13 @@ fn kernel_paths(text: &str) -> impl Iterator<Item = String> {
 
 fn text_of(file: impl AsRef<Path>) -> String {
     tree::read_settings(file.as_ref(), FILE_BYTES_MAX)
+}
+
+fn or_none(value: String) -> String {
+    match value.is_empty() {
+        true => NONE.to_owned(),
+        false => value,
+    }
 }
 
 fn key_files() -> Vec<PathBuf> {
@@ -249,6 +268,13 @@ impl Setting {
                     .to_owned(),
                 )
             }
+            Setting::Name(name) if names::is_of_server(name, &host_name::own()) => None,
+            Setting::Name(name) => {
+                let addresses = names::addresses(&text_of(names::FILE), name);
+                let words = Vec::from_iter(addresses.iter().map(IpAddr::to_string));
+                Some(or_none(words.join(" ")))
+            }
+            Setting::Authority(name) => Some(or_none(authorities::read(name))),
             Setting::Translation => {
                 let is_on = firewall::duties()?.contains(&Duty::Nat);
                 Some(if is_on { "on" } else { NONE }.to_owned())
@@ -272,6 +298,10 @@ impl FindHostSettings {
         // A container has its own.
         if !self.units.is_empty() {
             wanted.extend([Setting::TimeZone, Setting::ZoneRule, Setting::Locale]);
+            let listed = names::all(&text_of(names::FILE));
+            wanted.extend(listed.into_iter().take(NAMES_MAX).map(Setting::Name));
+            let added = authorities::all().into_iter().take(NAMES_MAX);
+            wanted.extend(added.map(Setting::Authority));
         }
         let accounts = Accounts::read(self.accounts.iter().cloned())?;
         let mut users = self
@@ -346,6 +376,19 @@ impl ApplyHostSettings {
                     Systemd::of(root).reload()?;
                 }
                 Setting::HostKeys => self.set_keys(root)?,
+                Setting::Name(name) => {
+                    let file = Path::new(names::FILE);
+                    let text = fs::read_to_string(file).at("read", file)?;
+                    let addresses = Vec::from_iter(value.split(' ').flat_map(str::parse));
+                    self.save(root, file)?;
+                    tree::replace(file, names::with(&text, name, &addresses).as_bytes())?;
+                }
+                Setting::Authority(name) => {
+                    if let Some(file) = authorities::file(name) {
+                        self.save(root, &file)?;
+                        authorities::trust(&file, value)?;
+                    }
+                }
                 Setting::ZoneRule | Setting::Translation => {}
             }
         }
@@ -356,7 +399,9 @@ impl ApplyHostSettings {
         let saved = root
             .join(&self.backup)
             .join(file.strip_prefix("/").unwrap_or(file));
-        let Some(content) = tree::unless_missing(fs::read(file)).at("read", file)? else {
+        let content = tree::unless_missing(fs::read(file)).at("read", file)?;
+        // Several settings may change one file.
+        let Some(content) = content.filter(|_| !saved.exists()) else {
             return Ok(());
         };
         let created = fs::DirBuilder::new()
@@ -402,6 +447,9 @@ fn require_possible(setting: &Setting, value: &str) -> Result<()> {
             "it has no SSH server",
             "install openssh-server there, and repeat the command",
         ));
+    }
+    if let Setting::Authority(_) = setting {
+        return authorities::store().map(drop);
     }
     if *setting != Setting::Locale {
         return Ok(());

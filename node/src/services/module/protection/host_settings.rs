@@ -38,10 +38,21 @@ impl HostDifferences {
             true => Vec::new(),
             false => task::run(member, target, what, ReadHostSettings(settings)).await?,
         };
+        let mut found = host_settings::differences(ours, &theirs);
+        let state = member.state();
+        let is_address_of = |server, value: &str| {
+            let addresses = state.members.get(&server).map(|known| &known.addresses);
+            let mut addresses = addresses.into_iter().flatten();
+            addresses.any(|address| address.ip().to_string() == value)
+        };
+        // A name that each server gives to its own address means the same on both.
+        found.retain(|found| {
+            !(is_address_of(source, &found.ours) && is_address_of(target, &found.theirs))
+        });
         Ok(HostDifferences {
             module,
             names: servers.map(|server| member.name_of(server)),
-            found: host_settings::differences(ours, &theirs),
+            found,
         })
     }
 
@@ -53,7 +64,7 @@ impl HostDifferences {
                             ours,
                             theirs,
                         }: &Difference| match setting {
-            Setting::HostKeys => setting.to_string(),
+            Setting::HostKeys | Setting::Authority(_) => setting.to_string(),
             _ => format!("{setting} ({ours} on {source}, {theirs} on {target})"),
         };
         let next = match self.found.first()?.setting {
@@ -102,6 +113,7 @@ pub(super) async fn copy(
             "on {there}, the SSH host keys are replaced from {here}; the former ones are saved below /{}",
             backup.with_file_name("").display()
         ),
+        Setting::Authority(_) => format!("on {there}, {setting} is copied from {here}, and trusted"),
         _ => format!("on {there}, {setting} changes from {theirs} to {ours}"),
     }));
     if !request.dry_run && !copied.is_empty() {

@@ -272,3 +272,32 @@ fn a_service_keeps_the_address_of_its_server_and_shows_what_it_uses_briefly() {
     pair.wait_healthy();
     pair.run("s1", serves);
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_a_name_and_an_authority_that_are_added_later_reach_the_standby() {
+    let setup = "install -D /dev/null /var/lib/clock/state; echo 10.77.1.1 here >>/etc/hosts
+        printf '[Service]\\nExecStart=sleep 1d\\nStateDirectory=clock\\n' >/etc/systemd/system/clock.service; systemctl start clock";
+    let pair = Pair::boot(Image::Whole, "ca-certificates openssl", setup);
+    pair.run(
+        "s2",
+        "printf '10.77.1.2 here\\n10.9.0.4 ledger archive\\n' >>/etc/hosts",
+    );
+    pair.run("s1", "skcli protect clock --address 10.77.1.100 --yes");
+    pair.wait_healthy();
+
+    pair.run("s1", "echo 10.9.0.5 ledger >>/etc/hosts; cd /usr/local/share/ca-certificates; mkdir office
+        openssl req -x509 -newkey ed25519 -nodes -subj /CN=Office -keyout office/root.crt -out office/root.crt 2>/dev/null; update-ca-certificates");
+    pair.wait_reported("s1", "the certificate authority office/root.crt");
+    pair.follow_advice(
+        "s1",
+        "ledger in /etc/hosts (10.9.0.5 on s1, 10.9.0.4 on s2)",
+    );
+    pair.wait_healthy();
+    let in_effect = "for name in ledger archive here; do getent hosts $name | cut -d ' ' -f 1; done
+        cd /usr/local/share/ca-certificates/office; openssl verify root.crt; grep -c KEY root.crt || true";
+    assert_eq!(
+        pair.run("s2", in_effect),
+        "10.9.0.5\n10.9.0.4\n10.77.1.2\nroot.crt: OK\n0"
+    );
+}
