@@ -1,8 +1,9 @@
 //! Stores the immutable and append-only flags of `chattr` in an extended attribute.
 //!
 //! On the disk, those flags would refuse the changes of replication itself. So a flag is *lifted* into the attribute when replication first
-//! meets its object, and restored when the module is uninstalled. In between, it travels like any attribute, and the mount enforces it.
+//! meets its object, and restored when its directory leaves the module. In between, it travels like any attribute, and the mount enforces it.
 
+use std::io;
 use std::ops::ControlFlow;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
@@ -128,33 +129,57 @@ impl Copy {
     ///
     /// # Errors
     /// The first failure. The other objects get their flags nevertheless.
-    pub fn restore_flags(&self) -> Result<(), Errno> {
-        if !self.flags.note.exists().unwrap_or(true) {
+    pub fn restore_flags(&self) -> io::Result<()> {
+        self.flags.restore(|| self.root().try_clone_to_owned())
+    }
+
+    /// The same for a `directory` that has left its module, and has had this state directory.
+    ///
+    /// # Errors
+    /// As [`Copy::restore_flags`].
+    pub fn restore_flags_of(directory: &Path, state_dir: &Path) -> io::Result<()> {
+        FlagStore::new(state_dir).restore(|| Ok(std::fs::File::open(directory)?.into()))
+    }
+}
+
+impl FlagStore {
+    fn restore(&self, open_root: impl FnOnce() -> io::Result<OwnedFd>) -> io::Result<()> {
+        if !self.note.exists()? {
             return Ok(());
         }
+        let root = open_root()?;
         let restore = |path: &[u8], stat: &Stat| {
             if !may_have_flags(FileType::from_raw_mode(stat.st_mode)) {
                 return Ok(());
             }
             let how = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-            let object = openat2(self.root(), path, how, Mode::empty(), resolve)?;
+            let object = match openat2(&root, path, how, Mode::empty(), resolve) {
+                // The application may be running again.
+                Err(Errno::NOENT) => return Ok(()),
+                opened => opened?,
+            };
             let flags = stored(&object)?;
             if flags.is_empty() {
                 return Ok(());
             }
             let file = reopen(&object)?;
             let others = ioctl_getflags(&file)?;
-            self.flags.store(&object, IFlags::empty())?;
+            self.store(&object, IFlags::empty())?;
             ioctl_setflags(&file, others | flags)
         };
-        let mut result = restore(b".", &fstat(self.root())?);
+        let mut result = restore(b".", &fstat(&root)?);
         // Local files have stored flags too.
-        let (root, border) = (self.root(), None);
-        let _: ControlFlow<()> = ReplicatedTree { root, border }.walk(b"", |path, stat| {
+        let whole = ReplicatedTree {
+            root: root.as_fd(),
+            border: None,
+        };
+        let _: ControlFlow<()> = whole.walk(b"", |path, stat| {
             result = result.and(restore(path, stat));
             ControlFlow::Continue(())
         })?;
-        result.and(syncfs(reopen(self.root())?))
+        result.and(syncfs(reopen(&root)?))?;
+        self.is_noted.store(false, Ordering::Release);
+        self.note.remove()
     }
 }

@@ -13,6 +13,7 @@ use store::StateFile;
 use super::app::scripts::Application;
 use crate::member::Member;
 use crate::modules::covered::CoveredList;
+use crate::modules::slots;
 use crate::shell::blocking::blocking;
 
 /// Has the number of the installation to which the state of a module belongs.
@@ -45,10 +46,26 @@ pub(super) async fn leave_note(copies: &CopyGroup, former: FormerCopy) {
 pub(super) async fn restore_flags(copies: &CopyGroup) {
     for copy in copies.copies() {
         let restored = Arc::clone(copy);
-        if let Err(error) = blocking(move || restored.restore_flags()).await {
-            let directory = copy.directory().display();
-            tracing::warn!(module = copy.module(), %error, "could not restore all flags of chattr in {directory}: check them with `lsattr -R`");
-        }
+        let result = blocking(move || restored.restore_flags()).await;
+        report_flags(copy.module(), copy.directory(), result);
+    }
+}
+
+/// The same for the directories that have left the module of `record`. Blocks.
+pub(super) fn restore_former_flags(module_dir: &Path, record: &MirrorRecord) -> io::Result<()> {
+    for (directory, state_dir) in slots::former_directories(module_dir, record)? {
+        let result = fs_mirror::Copy::restore_flags_of(&directory, &state_dir);
+        report_flags(record.name.as_str(), &directory, result);
+    }
+    Ok(())
+}
+
+fn report_flags(module: &str, directory: &Path, result: io::Result<()>) {
+    if let Err(error) = result
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        let directory = directory.display();
+        tracing::warn!(module, %error, "could not restore all flags of chattr in {directory}: check them with `lsattr -R`");
     }
 }
 

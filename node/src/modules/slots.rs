@@ -64,6 +64,19 @@ pub(crate) fn candidates_for_first(module_dir: &Path) -> impl Iterator<Item = Pa
     (0..count).map(|it| fs_mirror::state_of_directory(module_dir, it))
 }
 
+/// The directories that the module of `record` no longer replicates, each with its state directory.
+pub(crate) fn former_directories(
+    module_dir: &Path,
+    record: &MirrorRecord,
+) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let slots = Slots::of(module_dir, record.installation, &record.directories)?;
+    let all = slots.directories.into_iter().map(PathBuf::from).enumerate();
+    let is_replicated = |path: &Path| record.directories.iter().any(|top| path.starts_with(top));
+    let former = all.filter(|(_, path)| !is_replicated(path));
+    let with_state = |(number, path)| (path, fs_mirror::state_of_directory(module_dir, number));
+    Ok(former.map(with_state).collect())
+}
+
 /// The places with saved files in any state directory, and beside the former directories that are in none of `replicated`.
 pub(crate) fn places_of_saved_files(
     module_dir: &Path,

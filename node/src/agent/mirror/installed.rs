@@ -103,10 +103,11 @@ impl Installed {
         tuning.set(&configuration);
         let scripts = member.paths.scripts(module);
         let version = Version::in_force(&state, &record.outline());
-        let addresses = configuration.addresses();
+        let (addresses, recorded) = (configuration.addresses(), record.clone());
         let opening = blocking(move || {
             std::fs::create_dir_all(scripts)?;
             versions::note(&module_dir, version)?;
+            uninstall::restore_former_flags(&module_dir, &recorded)?;
             crate::shell::addresses::remove_leftovers(&addresses)?;
             let addition = PendingAdd::load(&module_dir)?;
             Ok::<_, NotReady>(Arc::new(addition))
