@@ -614,6 +614,7 @@ export type PartKind = string;
 export interface PathOptions {
   compose?: Array<string>;
   directories?: Array<string>;
+  dropped?: Array<string>;
   expect?: string;
   files?: Array<string>;
   local?: Array<string>;

@@ -105,7 +105,7 @@ pub(crate) struct Match {
     /// Copy only this file or directory, in order to decide a conflict; may be repeated
     #[arg(long, value_name = "PATH", requires = "from")]
     pub(crate) file: Vec<String>,
-    /// Copy the kernel settings, time zone, locale and SSH host keys that the application depends on, instead of its files
+    /// Copy the settings of the host that the application depends on, such as the time zone, instead of its files
     #[arg(long, conflicts_with = "file")]
     pub(crate) host_settings: bool,
     #[command(flatten)]
@@ -151,6 +151,9 @@ pub(crate) struct Add {
     /// Replicate this directory, which restarts the application, or copy it as the content of a farm; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Vec<String>,
+    /// Stop replicating this directory, which restarts the application. Its files stay; may be repeated
+    #[arg(long, value_name = "DIR")]
+    pub(crate) drop: Vec<String>,
     /// Copy and compare this configuration file or directory; may be repeated
     #[arg(long, value_name = "PATH")]
     pub(crate) file: Vec<String>,

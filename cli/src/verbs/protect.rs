@@ -239,6 +239,7 @@ pub(super) async fn add(args: &Add, daemon: &DaemonClient, output: &Output) -> R
         logins: args.logins,
         units: args.unit.clone(),
         compose: args.compose.clone(),
+        dropped: args.drop.clone(),
         test: args.test.clone().unwrap_or_default(),
         expect: args.expect.clone().unwrap_or_default(),
         dry_run,

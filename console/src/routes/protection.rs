@@ -274,6 +274,8 @@ struct PathOptions {
     logins: bool,
     units: Vec<String>,
     compose: Vec<String>,
+    /// Directories that are no longer to be replicated.
+    dropped: Vec<String>,
     /// Replaces the module's test; `none` removes it.
     test: String,
     expect: String,
@@ -295,6 +297,7 @@ async fn add_paths(
         logins,
         units,
         compose,
+        dropped,
         test,
         expect,
     } = options;
@@ -306,6 +309,7 @@ async fn add_paths(
         logins,
         units,
         compose,
+        dropped,
         test,
         expect,
         dry_run: change.is_dry_run,
@@ -316,6 +320,7 @@ async fn add_paths(
         ("--unit", &request.units),
         ("--compose", &request.compose),
         ("--dir", &request.directories),
+        ("--drop", &request.dropped),
         ("--file", &request.files),
         ("--local", &request.local),
     ] {

@@ -1,5 +1,7 @@
 //! Adds to the text of a configuration, and keeps its comments and layout.
 
+use std::ops::Range;
+
 use quick_xml::events::Event;
 use quick_xml::reader::Reader;
 
@@ -53,15 +55,24 @@ pub fn replace(text: &str, name: &str, element: &str) -> Option<String> {
 /// Removes the first element that is called `name`, if there is one.
 #[must_use]
 pub fn without(text: &str, name: &str) -> String {
-    match find(text, name) {
-        Some(place) => [text[..place.start].trim_end(), &text[place.end..]].concat(),
-        None => text.to_owned(),
-    }
+    let first = without_each(text, name).next();
+    first.unwrap_or_else(|| text.to_owned())
+}
+
+/// The text without each one of the elements that are called `name`, in turn.
+pub fn without_each(text: &str, name: &str) -> impl Iterator<Item = String> {
+    let mut reader = Reader::from_str(text);
+    let places = std::iter::from_fn(move || find_next(&mut reader, text, name));
+    places.map(|place| [text[..place.start].trim_end(), &text[place.end..]].concat())
 }
 
 /// The place of the first element that is called `name`.
-fn find(text: &str, name: &str) -> Option<std::ops::Range<usize>> {
-    let (mut reader, mut start) = (Reader::from_str(text), None);
+fn find(text: &str, name: &str) -> Option<Range<usize>> {
+    find_next(&mut Reader::from_str(text), text, name)
+}
+
+fn find_next(reader: &mut Reader<&[u8]>, text: &str, name: &str) -> Option<Range<usize>> {
+    let mut start = None;
     loop {
         let before = usize::try_from(reader.buffer_position()).ok()?;
         let event = reader.read_event().ok()?;

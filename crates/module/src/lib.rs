@@ -43,7 +43,7 @@ pub use configuration::{NameUse, Names, Parts, ProbeProtocol, System, Test};
 pub use configuration::{NotReplicated, ReplicationTuning, Schedule};
 pub use connection::{Connection, macro_value};
 pub use duration::duration;
-pub use edit::{append, drill_of, prepend, replace, with_drill, without};
+pub use edit::{append, drill_of, prepend, replace, with_drill, without, without_each};
 pub use error::{ConfigError, ConfigErrors, ERRORS_MAX, Malformed, Problem, RuleProblem};
 pub use expression::compile_expression;
 pub use fstab::missing_disk;

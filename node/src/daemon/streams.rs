@@ -11,8 +11,8 @@ use super::Daemon;
 use crate::agent::Request;
 use crate::listener::MirrorConnection;
 
-/// How long a primary that opened a stream may take to send its greeting.
-const GREETING_MAX: Duration = Duration::from_secs(2);
+/// How long a primary that opened a stream may take to send its greeting. It opens those of all directories first, and greets in turn.
+const GREETING_MAX: Duration = Duration::from_secs(10);
 
 impl Daemon {
     /// Takes the stream that a primary opened; its greeting names the module.

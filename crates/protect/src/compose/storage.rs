@@ -332,6 +332,17 @@ pub(crate) fn neighbours<'a>(
         .collect()
 }
 
+/// The `replicated` anonymous volumes that no container mounts any more, as after `compose down` and `up`.
+fn abandoned<'a>(record: &Record, replicated: &'a [PathBuf]) -> impl Iterator<Item = &'a PathBuf> {
+    let mounts = record.containers.values().flat_map(|entry| &entry.mounts);
+    let used = BTreeSet::from_iter(mounts.map(|mount| real(&mount.source)));
+    replicated.iter().filter(move |path| {
+        module::Compose::is_in_volume(path)
+            && is_id(tree::name(tree::parent(path)))
+            && !used.iter().any(|source| source.starts_with(path))
+    })
+}
+
 /// What a failover would lose, with the command for the most important part of it.
 pub(super) fn unprotected(
     stack: &Stack,
@@ -357,7 +368,10 @@ pub(super) fn unprotected(
             });
         }
     }
+    let restarts = additions.iter().any(|addition| addition.is_data);
     let mut options = Vec::from_iter(Addition::outermost(additions).iter().map(Addition::option));
+    let abandoned = abandoned(record, &stack.coverage.replicated).filter(|_| restarts);
+    options.extend(abandoned.map(|path| shell_words(&["--drop", &path.to_string_lossy()])));
     let mut remark = "or with --local, if a failover may lose it";
     let (paths, further): (Vec<_>, Vec<_>) = storage
         .obstacles

@@ -28,10 +28,11 @@ use crate::{ALPN_GRPC, ALPN_MIRROR, PeerIdentity};
 
 /// A handshake that takes longer is closed.
 pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(3);
-/// Handshakes under way. A member opens a handful when it starts. More come from a broken or hostile machine, and are closed unread.
+/// Handshakes under way. A primary opens one for each replicated directory at once, and a module has up to 64. Many more come
+/// from a broken or hostile machine, and are closed unread.
 const HANDSHAKES: Limits = Limits {
-    total: 128,
-    per_source: 24,
+    total: 512,
+    per_source: 160,
 };
 /// Connections without a certificate.
 const STRANGERS: Limits = Limits {

@@ -275,11 +275,11 @@ fn what_comes_later_is_refused_by_name() {
         (
             rfs(&format!(
                 "<rfs>{}</rfs>",
-                (1..=17)
+                (1..=65)
                     .map(|n| format!("\n<replicated dir=\"/srv/{n}\"/>"))
                     .collect::<String>()
             )),
-            "line 19, column 13: not supported yet: one more <replicated dir=\"/srv/17\"> (a module has at most 16 directories: name one that holds several of them)",
+            "line 67, column 13: not supported yet: one more <replicated dir=\"/srv/65\"> (a module has at most 64 directories: name one that holds several of them)",
         ),
     ]);
 }

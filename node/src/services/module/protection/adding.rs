@@ -52,7 +52,8 @@ pub(super) async fn add(
     let mut named = new_parts(&request, known)?;
     let test = new_test(&request, known)?;
     let mut adds_logins = request.logins && !known.matching.has_logins;
-    if is_empty(&named) && !adds_logins && test.is_none() {
+    let dropped = to_drop(&request, known)?;
+    if is_empty(&named) && !adds_logins && test.is_none() && dropped.is_empty() {
         return Ok(ChangeReply::new(
             [format!("nothing to do: {module} already has that")],
             record.epoch.0,
@@ -73,7 +74,7 @@ pub(super) async fn add(
     };
     found.matching.has_logins |= adds_logins;
     adds_logins = found.matching.has_logins;
-    let bytes = extended(&member, &record.outline(), &old, &found, test).await?;
+    let bytes = extended(&member, &record.outline(), &old, &found, &dropped, test).await?;
     let new = Package::read(&bytes)
         .map_err(|it| Refusal::invalid(WHAT, chain(it)).next("skcli module add --help"))?;
     let configure = |dry_run| {
@@ -162,13 +163,14 @@ pub(super) async fn add(
     if !adds_programs {
         return Ok(reply.followed_by(lines));
     }
-    // New directories have restarted it already. The advice is to restart it.
+    let has_restarted = !found.replicated.is_empty() || !dropped.is_empty();
+    // Other directories have restarted it already. The advice is to restart it.
     let change = reply.into_plan().into_iter();
     lines.extend(change.filter(|line| {
-        line.is_risk() && !found.replicated.is_empty()
+        line.is_risk() && has_restarted
             || [Kind::Step, Kind::Info, Kind::Notice].contains(&line.kind())
     }));
-    if !request.dry_run && found.replicated.is_empty() && record.primary.is_some() {
+    if !request.dry_run && !has_restarted && record.primary.is_some() {
         let order = ModuleRequest {
             wait_s: RESTART_WAIT_S,
             ..module_request(module, &request.author, "")
@@ -220,6 +222,35 @@ async fn measure(
     Ok(found)
 }
 
+/// The directories of `--drop` that the module still replicates.
+fn to_drop(request: &AddPathsRequest, old: &Configuration) -> Result<Vec<PathBuf>, Refusal> {
+    let [mut dropped, added, _] = absolute([&request.dropped, &request.directories, &Vec::new()])?;
+    let (replicated, module) = (&old.rfs.directories, &request.module);
+    let obstacle = |path: &PathBuf| match replicated.iter().rfind(|top| path.starts_with(top)) {
+        _ if added.iter().any(|new| new.starts_with(path)) => {
+            Some("overlaps a directory of --dir; drop it first".to_owned())
+        }
+        Some(_) if old.is_whole_server() || old.has_own_address() => Some(format!(
+            "holds files of the whole server or guest of {module}"
+        )),
+        Some(top) if !replicated.contains(path) => {
+            Some(format!("is only a part of {}", top.display()))
+        }
+        _ => None,
+    };
+    if let Some((path, why)) = dropped
+        .iter()
+        .find_map(|path| Some((path, obstacle(path)?)))
+    {
+        return Err(Refusal::invalid(WHAT, format!("{} {why}", path.display()))
+            .next(format!("skcli module config {module}")));
+    }
+    dropped.sort();
+    dropped.dedup();
+    dropped.retain(|path| replicated.contains(path));
+    Ok(dropped)
+}
+
 /// `None` if the test stays as it is.
 fn new_test(
     request: &AddPathsRequest,
@@ -254,11 +285,13 @@ async fn add_to_farm(
     request: &AddPathsRequest,
 ) -> Result<ChangeReply, Refusal> {
     let (member, module) = (require_member(daemon, WHAT)?, &record.name);
-    if request.logins || !request.units.is_empty() || !request.compose.is_empty() {
-        return Err(
-            Refusal::invalid(WHAT, "only a mirror takes --logins, --unit and --compose")
-                .next(format!("skcli module config {module} --export DIRECTORY")),
-        );
+    let of_mirror = [&request.units, &request.compose, &request.dropped];
+    if request.logins || of_mirror.iter().any(|list| !list.is_empty()) {
+        return Err(Refusal::invalid(
+            WHAT,
+            "only a mirror takes --logins, --unit, --compose and --drop",
+        )
+        .next(format!("skcli module config {module} --export DIRECTORY")));
     }
     let old = config::read_package(&member, WHAT, &record.package).await?;
     let mut named = new_parts(request, old.configuration())?;
@@ -281,7 +314,9 @@ async fn add_to_farm(
     found.keep_content();
     let change = ConfigureRequest {
         module: module.to_string(),
-        package: extended(&member, record, &old, &found, test).await?.into(),
+        package: extended(&member, record, &old, &found, &[], test)
+            .await?
+            .into(),
         version: 0,
         dry_run: request.dry_run,
         author: request.author.clone(),
@@ -303,6 +338,7 @@ fn new_parts(request: &AddPathsRequest, old: &Configuration) -> Result<Discover,
         && !request.logins
         && request.units.is_empty()
         && request.compose.is_empty()
+        && request.dropped.is_empty()
         && request.test.is_empty()
     {
         return Err(

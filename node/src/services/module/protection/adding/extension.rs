@@ -1,6 +1,7 @@
 //! Writes an addition into the configuration of a module, which keeps its comments and layout.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use consensus::state::Outline;
 use module::{CONFIGURATION, Configuration, Package, Test};
@@ -11,12 +12,13 @@ use super::super::proposal::WHAT;
 use crate::member::Member;
 use crate::services::rpc::refusal::{Refusal, chain};
 
-/// The package `old` with the parts of `found`. `test` replaces its test.
+/// The package `old` with the parts of `found`, and without the `dropped` directories. `test` replaces its test.
 pub(super) async fn extended(
     member: &Member,
     record: &Outline,
     old: &Package,
     found: &Application,
+    dropped: &[PathBuf],
     test: Option<Option<Test>>,
 ) -> Result<Vec<u8>, Refusal> {
     for server in record.hosts().filter(|_| matches!(test, Some(Some(_)))) {
@@ -26,17 +28,33 @@ pub(super) async fn extended(
     let text = files
         .get(CONFIGURATION)
         .and_then(|bytes| module::text_of(bytes));
-    let text = edit(
+    let mut text = edit(
         &text.unwrap_or_default(),
         old.configuration(),
         found.clone(),
         test,
     )
     .ok_or_else(|| Refusal::failed(WHAT, "the configuration has no <service> with content"))?;
+    for directory in dropped {
+        text = without_directory(&text, directory).ok_or_else(|| {
+            let why = format!("{} cannot run without {}", record.name, directory.display());
+            Refusal::invalid(WHAT, why).next(format!("skcli unprotect {} --dry-run", record.name))
+        })?;
+    }
     let text = module::declared_as_utf8(&text);
     files.insert(CONFIGURATION, text.as_bytes());
     Package::pack_files(&files)
         .map_err(|error| Refusal::invalid(WHAT, chain(error)).next("skcli module add --help"))
+}
+
+/// `None` if the rest is no valid configuration. A macro may stand for the path, so the parser tells which element has it.
+fn without_directory(text: &str, directory: &Path) -> Option<String> {
+    module::without_each(text, "replicated").find(|rest| {
+        Configuration::parse(rest).is_ok_and(|(parsed, _)| {
+            let left = parsed.rfs.directories;
+            !left.is_empty() && left.iter().all(|path| path != directory)
+        })
+    })
 }
 
 fn edit(
@@ -133,4 +151,15 @@ fn projects_join_units_and_other_projects() {
         assert_eq!(read(&text).compose, found.compose);
     }
     assert_eq!(read(&text).rfs.directories.len(), 3);
+}
+
+#[test]
+fn a_directory_is_dropped_unless_the_module_needs_it() {
+    let text = r#"<safe><macro name="OLD" value="/srv/old"/><service mode="mirror">
+        <rfs><replicated dir="/srv/record"/><replicated dir="%OLD%"><notreplicated path="tmp"/></replicated><replicated dir="/srv/new"/></rfs>
+        <compose engine="docker" projects="shop" dir="/srv/record"/></service></safe>"#;
+    let rest = without_directory(text, Path::new("/srv/old")).unwrap();
+    let left = Configuration::parse(&rest).unwrap().0.rfs.directories;
+    assert_eq!(left, ["/srv/record", "/srv/new"].map(PathBuf::from));
+    assert_eq!(without_directory(text, Path::new("/srv/record")), None);
 }

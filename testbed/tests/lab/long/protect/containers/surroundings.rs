@@ -117,3 +117,53 @@ fn projects_are_added_to_a_running_module() {
     pair.wait_healthy();
     pair.run("s1", "[ -z \"$(docker ps -q)\" ]");
 }
+
+/// One container with 62 named volumes and an anonymous one. With the record, these are as many directories as a module can have.
+const HOARD: &str = r#"tar --create /bin/busybox --dereference 2>/dev/null | docker import - site:1
+mkdir /opt/hoard; cd /opt/hoard
+echo "{services: {hoard: {image: 'site:1', container_name: hoard, restart: always, stop_signal: SIGKILL,
+    command: [/bin/busybox, sh, -c, 'echo start >>/scratch/starts; exec /bin/busybox sleep 1d'], volumes: [$(seq 62 | sed 's|.*|v&:/v/&,|' | xargs) /scratch]}},
+    volumes: {$(seq -f 'v%g: {},' 62)}}" >compose.yaml
+docker compose up -d 2>/dev/null"#;
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_an_abandoned_volume_makes_room_in_a_full_module() {
+    let docker = "apt-get install --no-install-recommends docker.io docker-cli docker-compose busybox-static";
+    let pair = Pair::prepared(Image::Engines, [docker, docker]);
+    pair.run("s1", HOARD);
+    pair.form_cluster();
+    pair.run(
+        "s1",
+        "skcli protect --compose hoard --address 10.77.1.100 --yes | tail -n 1",
+    );
+    let scratch = r#"docker inspect -f '{{range .Mounts}}{{if eq .Destination "/scratch"}}{{.Source}}{{end}}{{end}}' hoard"#;
+    let abandoned = pair.run("s1", scratch);
+    pair.run(
+        "s1",
+        &format!(
+            "chattr +a {abandoned}/starts; cd /opt/hoard; docker compose down; docker compose up -d"
+        ),
+    );
+    pair.follow_advice("s1", "is only on this server");
+    pair.wait_healthy();
+    let is_plain = format!(
+        "! findmnt {abandoned} && lsattr {abandoned}/starts | grep '^-*a' && chattr -a {abandoned}/starts"
+    );
+    pair.on_both(&is_plain);
+    let again = pair.run(
+        "s1",
+        &format!("skcli module add hoard --drop {abandoned} --yes"),
+    );
+    assert!(again.contains("nothing to do"), "{again}");
+
+    for _ in 0..2 {
+        pair.run("s1", "skcli module switchover hoard --wait 60");
+        pair.run("s1", "skcli module status hoard | grep 'SECOND (Ready)'");
+    }
+    pair.run("s1", "docker exec hoard /bin/busybox sh -c 'for v in /v/* /scratch; do echo order >$v/order; done'; ps -o nlwp,rss -C sknode");
+    pair.cut("s1");
+    pair.until("s2", "docker exec hoard /bin/busybox sh -c '/bin/busybox cat /v/*/order /scratch/order' | grep -c order | grep -x 63");
+    pair.power_on("s1");
+    pair.wait_healthy();
+}
