@@ -2,12 +2,11 @@
 //! here, and copied only on request: they apply to everything on the other server.
 
 mod authorities;
-mod names;
+pub mod names;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use program::Program;
@@ -44,7 +43,7 @@ pub enum Setting {
     Locale,
     /// A digest of the public keys of sshd.
     HostKeys,
-    /// The addresses of this name in `/etc/hosts`.
+    /// The addresses of this name in `/etc/hosts`. See [`names::Servers`].
     Name(String),
     /// The certificates in this file of added authorities.
     Authority(String),
@@ -95,6 +94,8 @@ pub struct Difference {
     pub ours: String,
     /// On the standby.
     pub theirs: String,
+    /// What the standby needs.
+    pub wanted: String,
 }
 
 impl std::fmt::Display for Setting {
@@ -128,6 +129,7 @@ pub fn differences(ours: Values, theirs: &Values) -> Vec<Difference> {
         let theirs = theirs.clone();
         (!is_same).then_some(Difference {
             setting,
+            wanted: ours.clone(),
             ours,
             theirs,
         })
@@ -271,8 +273,8 @@ impl Setting {
             Setting::Name(name) if names::is_of_server(name, &host_name::own()) => None,
             Setting::Name(name) => {
                 let addresses = names::addresses(&text_of(names::FILE), name);
-                let words = Vec::from_iter(addresses.iter().map(IpAddr::to_string));
-                Some(or_none(words.join(" ")))
+                let own = host_net::own_addresses().at("list the addresses for", names::FILE)?;
+                Some(or_none(names::value(&addresses, &own)))
             }
             Setting::Authority(name) => Some(or_none(authorities::read(name))),
             Setting::Translation => {
@@ -381,7 +383,8 @@ impl ApplyHostSettings {
                     let text = fs::read_to_string(file).at("read", file)?;
                     let addresses = Vec::from_iter(value.split(' ').flat_map(str::parse));
                     self.save(root, file)?;
-                    tree::replace(file, names::with(&text, name, &addresses).as_bytes())?;
+                    let text = names::with(&text, name, &addresses);
+                    overwrite(file, &text).at("write", file)?;
                 }
                 Setting::Authority(name) => {
                     if let Some(file) = authorities::file(name) {
@@ -439,6 +442,14 @@ impl ApplyHostSettings {
         }
         Ok(())
     }
+}
+
+/// A rename would detach the mounts on `file`, with which a module keeps its host name.
+fn overwrite(file: &Path, text: &str) -> std::io::Result<()> {
+    let opened = fs::OpenOptions::new().write(true).open(file)?;
+    opened.write_all_at(text.as_bytes(), 0)?;
+    opened.set_len(text.len() as u64)?;
+    opened.sync_all()
 }
 
 fn require_possible(setting: &Setting, value: &str) -> Result<()> {

@@ -179,11 +179,16 @@ pub fn find_application(
     })
 }
 
-/// The first way past the cover on `directory`, whose descriptor `root` leads below the cover. It has no time limit.
+/// The first way past the cover on `directory`, whose descriptor `root` leads below the cover. It has no time limit. A holder that
+/// `is_exempt` does not count.
 ///
 /// # Errors
 /// The search is incomplete.
-pub fn find_bypass(directory: &Path, root: BorrowedFd<'_>) -> io::Result<Option<Bypass>> {
+pub fn find_bypass(
+    directory: &Path,
+    root: BorrowedFd<'_>,
+    is_exempt: impl Fn(&Holder) -> bool,
+) -> io::Result<Option<Bypass>> {
     let home = mount_of_own(root)?;
     let search = Search::new(directory, Some(home))?;
     if let Some(point) = volumes::bind_mount(&search.ours, home, &search.wanted) {
@@ -193,8 +198,11 @@ pub fn find_bypass(directory: &Path, root: BorrowedFd<'_>) -> io::Result<Option<
     // A process may pass its files to a child and exit before its turn, so the list is read again.
     for _ in 0..LISTINGS {
         for process in all_processes()?.into_iter().filter(|id| seen.insert(*id)) {
-            if let Some(bypass) = if_present(search.bypass_of(process))?.flatten() {
-                return Ok(Some(bypass));
+            match if_present(search.bypass_of(process))?.flatten() {
+                Some(Bypass::Process(holder) | Bypass::Volume(holder, _)) if is_exempt(&holder) => {
+                }
+                None => {}
+                found => return Ok(found),
             }
         }
     }

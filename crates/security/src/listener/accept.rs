@@ -30,7 +30,7 @@ use crate::{ALPN_GRPC, ALPN_MIRROR, PeerIdentity};
 pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(3);
 /// Handshakes under way. A primary opens one for each replicated directory at once, and a module has up to 64. Many more come
 /// from a broken or hostile machine, and are closed unread.
-const HANDSHAKES: Limits = Limits {
+pub(super) const HANDSHAKES: Limits = Limits {
     total: 512,
     per_source: 160,
 };

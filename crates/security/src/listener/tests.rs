@@ -534,7 +534,7 @@ async fn flood_of_half_open_handshakes_harms_only_its_source_and_not_for_long() 
     let port = Port::of(&founder).await;
     let source = [127, 0, 0, 9];
     let mut flood = Vec::new();
-    for _ in 0..24 {
+    for _ in 0..super::accept::HANDSHAKES.per_source {
         let mut stream = connect_from(source, port.address).await;
         // The beginning of a TLS record, and then nothing.
         stream.write_all(&[22, 3, 1]).await.unwrap();

@@ -76,7 +76,7 @@ fn regression_the_search_looks_below_the_cover() {
     for (script, is_holder) in [("cd app", true), ("exec 3>app/f", true), ("true", false)] {
         let early = process(place.path(), script);
         fs_mirror::mount::cover(&directory).unwrap();
-        let found = find_bypass(&directory, root.as_fd());
+        let found = find_bypass(&directory, root.as_fd(), |_| false);
         fs_mirror::mount::uncover(&directory).unwrap();
         let is_early = |it| matches!(it, Bypass::Process(it) if it.process == early.0.id());
         assert_eq!(

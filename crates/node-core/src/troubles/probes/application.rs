@@ -117,9 +117,10 @@ pub fn unprobed_units(
         Ipv6Addr::LOCALHOST.into(),
     ]);
     let probed = BTreeSet::from_iter(endpoints(&responding, &own).iter().map(SocketAddr::port));
+    let has_several = ports_of_units.len() > 1 || configuration.compose.is_some();
     let unprobed = ports_of_units
         .iter()
-        .filter(|(_, ports)| ports_of_units.len() > 1 && ports.is_disjoint(&probed));
+        .filter(|(_, ports)| has_several && ports.is_disjoint(&probed));
     unprobed.map(|(unit, _)| unit.clone()).collect()
 }
 

@@ -77,7 +77,7 @@ impl BypassSearch {
 pub(super) fn search(copies: &CopyGroup) -> Outcome {
     for copy in copies.copies() {
         let directory = copy.directory();
-        if let Some(bypass) = find_bypass(directory, copy.root())
+        if let Some(bypass) = find_bypass(directory, copy.root(), |_| false)
             .with_context(|| format!("search /proc for {}", directory.display()))?
         {
             return Ok(Some(message(&bypass, directory)));

@@ -1,5 +1,7 @@
 //! Compares the settings of the two hosts, for the plan and the status, and serves `skcli module match --host-settings`.
 
+use std::net::SocketAddr;
+
 use api::peer::v1::AdvisedResult;
 use api::peer::v1::ProbeOutcome::Failed;
 use api::plan::{Line, Plan};
@@ -7,6 +9,7 @@ use api::v1::MatchRequest;
 use consensus::state::ServerId;
 use protect::host_settings::{
     self, ApplyHostSettings, Difference, FindHostSettings, ReadHostKeys, ReadHostSettings, Setting,
+    names,
 };
 
 use super::abridged;
@@ -40,14 +43,21 @@ impl HostDifferences {
         };
         let mut found = host_settings::differences(ours, &theirs);
         let state = member.state();
-        let is_address_of = |server, value: &str| {
-            let addresses = state.members.get(&server).map(|known| &known.addresses);
-            let mut addresses = addresses.into_iter().flatten();
-            addresses.any(|address| address.ip().to_string() == value)
+        let [of_source, of_target] = servers.map(|server| {
+            let known = state.members.get(&server).into_iter();
+            Vec::from_iter(known.flat_map(|known| &known.addresses).map(SocketAddr::ip))
+        });
+        let meanings = names::Servers {
+            source: of_source,
+            target: of_target,
+            virtual_ips: super::virtual_ips(member),
         };
-        // A name that each server gives to its own address means the same on both.
-        found.retain(|found| {
-            !(is_address_of(source, &found.ours) && is_address_of(target, &found.theirs))
+        found.retain_mut(|found| {
+            let Setting::Name(_) = found.setting else {
+                return true;
+            };
+            let wanted = meanings.reconcile(&mut found.ours, &mut found.theirs);
+            wanted.map(|wanted| found.wanted = wanted).is_some()
         });
         Ok(HostDifferences {
             module,
@@ -63,6 +73,7 @@ impl HostDifferences {
                             setting,
                             ours,
                             theirs,
+                            ..
                         }: &Difference| match setting {
             Setting::HostKeys | Setting::Authority(_) => setting.to_string(),
             _ => format!("{setting} ({ours} on {source}, {theirs} on {target})"),
@@ -108,13 +119,13 @@ pub(super) async fn copy(
     let has_keys = copied
         .iter()
         .any(|found| found.setting == Setting::HostKeys);
-    let steps = Vec::from_iter(copied.iter().map(|Difference { setting, ours, theirs }| match setting {
+    let steps = Vec::from_iter(copied.iter().map(|Difference { setting, theirs, wanted, .. }| match setting {
         Setting::HostKeys => format!(
             "on {there}, the SSH host keys are replaced from {here}; the former ones are saved below /{}",
             backup.with_file_name("").display()
         ),
-        Setting::Authority(_) => format!("on {there}, {setting} is copied from {here}, and trusted"),
-        _ => format!("on {there}, {setting} changes from {theirs} to {ours}"),
+        Setting::Authority(_) => format!("on {there}, {setting} is copied from {here}, and trusted; a former file of that name is saved and replaced"),
+        _ => format!("on {there}, {setting} changes from {theirs} to {wanted}"),
     }));
     if !request.dry_run && !copied.is_empty() {
         tracing::info!(
@@ -127,7 +138,11 @@ pub(super) async fn copy(
             true => task::run(member, source, WHAT, ReadHostKeys).await?,
             false => Default::default(),
         };
-        let values = Vec::from_iter(copied.into_iter().map(|found| (found.setting, found.ours)));
+        let values = Vec::from_iter(
+            copied
+                .into_iter()
+                .map(|found| (found.setting, found.wanted)),
+        );
         task::run(
             member,
             target,
@@ -176,4 +191,17 @@ pub(super) async fn require_tests(
     task::run(member, server, what, ReadHostSettings(Vec::new()))
         .await
         .map(drop)
+}
+
+/// Nor would that release open one with more than 16 directories.
+pub(in crate::services) async fn require_directories(
+    member: &Member,
+    what: &str,
+    server: ServerId,
+    configuration: &module::Configuration,
+) -> Result<(), Refusal> {
+    match configuration.rfs.directories.len() {
+        ..=16 => Ok(()),
+        _ => require_tests(member, what, server).await,
+    }
 }

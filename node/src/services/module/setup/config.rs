@@ -29,6 +29,7 @@ use crate::modules::versions;
 use crate::modules::versions::Version;
 use crate::services::farm::commands;
 use crate::services::module::maintenance::detached;
+use crate::services::module::protection::host_settings::require_directories;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_outline, require_member, require_outline};
@@ -477,6 +478,7 @@ async fn prepare(
             notices.extend(preflight::check_here(member, what, &request).await?);
             continue;
         }
+        require_directories(member, what, server, new.configuration()).await?;
         let reply = preflight::check_there(member, what, &request, server).await?;
         notices.extend(reply.notices);
     }

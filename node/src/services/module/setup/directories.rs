@@ -3,7 +3,7 @@
 //! The standby stops first, so the primary alone is in sync when the change is committed, and its new directories become the source.
 
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ use crate::services::rpc::disk_threads::{COPIES, STATE};
 use crate::services::rpc::lookup::{newest_mirror, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
-use crate::shell::open_files::{Bypass, about, find_bypass};
+use crate::shell::open_files::{Bypass, Holder, about, find_bypass};
 
 const WHAT: &str = "the directories were not changed";
 const STEP_MAX: Duration = Duration::from_secs(400);
@@ -515,7 +515,24 @@ pub(crate) async fn here(
     directories.retain(|it| !is_nested(&record, it));
     let is_serving = record.primary == Some(member.id());
     let is_dry_run = request.dry_run;
+    let containers = match directories.is_empty() || request.projects.is_empty() {
+        true => Vec::new(),
+        false => {
+            let members = ListMembers(request.projects.clone());
+            task::run(&member, member.id(), WHAT, members).await?
+        }
+    };
+    // A socket or timer starts the service of its name.
+    let units = request.units.iter();
+    let services = Vec::from_iter(units.map(|unit| Path::new(unit).with_extension("service")));
     let users = COPIES.run(WHAT, move || {
+        // The module stops its units and containers before it mounts a directory.
+        let is_of_module = |holder: &Holder| {
+            let groups = about(holder.process, "cgroup").unwrap_or_default();
+            let unit = holder.unit.as_ref().map(PathBuf::from);
+            unit.is_some_and(|unit| services.contains(&unit))
+                || containers.iter().any(|id| groups.contains(id))
+        };
         let search = |path: String| {
             // A dry run of `module add` has not created it.
             let directory = match std::fs::canonicalize(&path) {
@@ -524,51 +541,21 @@ pub(crate) async fn here(
                 }
                 found => found?,
             };
-            Ok(
-                find_bypass(&directory, std::fs::File::open(&directory)?.as_fd())?
-                    .map(|it| (path, it)),
-            )
+            Ok(find_bypass(
+                &directory,
+                std::fs::File::open(&directory)?.as_fd(),
+                is_of_module,
+            )?
+            .map(|it| (path, it)))
         };
         directories
             .into_iter()
             .map(search)
             .collect::<std::io::Result<Vec<_>>>()
     });
-    let (users, mut risks) = (
-        Vec::from_iter(users.await?.into_iter().flatten()),
-        Vec::new(),
-    );
-    let containers = match users.is_empty() || request.projects.is_empty() {
-        true => Vec::new(),
-        false => {
-            task::run(
-                &member,
-                member.id(),
-                WHAT,
-                ListMembers(request.projects.clone()),
-            )
-            .await?
-        }
-    };
-    let is_contained = |process| {
-        let groups = about(process, "cgroup").unwrap_or_default();
-        containers.iter().any(|id| groups.contains(id))
-    };
-    for (directory, bypass) in users {
-        // A socket or timer starts the service of its name.
-        let is_of_module = |unit: &String| {
-            let mut own = request
-                .units
-                .iter()
-                .map(|own| Path::new(own).with_extension("service"));
-            own.any(|own| own == Path::new(unit))
-        };
+    let mut risks = Vec::new();
+    for (directory, bypass) in users.await?.into_iter().flatten() {
         let (user, remedy, is_login) = match bypass {
-            // The module stops its units and containers before it mounts a directory.
-            Bypass::Process(holder) | Bypass::Volume(holder, _) if is_contained(holder.process) => {
-                continue;
-            }
-            Bypass::Process(holder) if holder.unit.as_ref().is_some_and(is_of_module) => continue,
             Bypass::Process(it) | Bypass::Volume(it, _) => {
                 let is_login =
                     about(it.process, "cgroup").is_some_and(|group| group.contains("/session-"));

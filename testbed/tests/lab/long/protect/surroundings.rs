@@ -286,7 +286,7 @@ fn regression_a_name_and_an_authority_that_are_added_later_reach_the_standby() {
     pair.run("s1", "skcli protect clock --address 10.77.1.100 --yes");
     pair.wait_healthy();
 
-    pair.run("s1", "echo 10.9.0.5 ledger >>/etc/hosts; cd /usr/local/share/ca-certificates; mkdir office
+    pair.run("s1", "printf '10.9.0.5 ledger\\n10.77.1.1 shop\\n' >>/etc/hosts; cd /usr/local/share/ca-certificates; mkdir office
         openssl req -x509 -newkey ed25519 -nodes -subj /CN=Office -keyout office/root.crt -out office/root.crt 2>/dev/null; update-ca-certificates");
     pair.wait_reported("s1", "the certificate authority office/root.crt");
     pair.follow_advice(
@@ -294,10 +294,10 @@ fn regression_a_name_and_an_authority_that_are_added_later_reach_the_standby() {
         "ledger in /etc/hosts (10.9.0.5 on s1, 10.9.0.4 on s2)",
     );
     pair.wait_healthy();
-    let in_effect = "for name in ledger archive here; do getent hosts $name | cut -d ' ' -f 1; done
+    let in_effect = "for name in ledger archive here shop; do getent hosts $name | cut -d ' ' -f 1; done
         cd /usr/local/share/ca-certificates/office; openssl verify root.crt; grep -c KEY root.crt || true";
     assert_eq!(
         pair.run("s2", in_effect),
-        "10.9.0.5\n10.9.0.4\n10.77.1.2\nroot.crt: OK\n0"
+        "10.9.0.5\n10.9.0.4\n10.77.1.2\n10.77.1.2\nroot.crt: OK\n0"
     );
 }

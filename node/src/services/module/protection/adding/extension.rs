@@ -28,14 +28,15 @@ pub(super) async fn extended(
     let text = files
         .get(CONFIGURATION)
         .and_then(|bytes| module::text_of(bytes));
-    let mut text = edit(
-        &text.unwrap_or_default(),
-        old.configuration(),
-        found.clone(),
-        test,
-    )
-    .ok_or_else(|| Refusal::failed(WHAT, "the configuration has no <service> with content"))?;
-    for directory in dropped {
+    let (mut text, mut dropped) = (text.unwrap_or_default().to_string(), dropped.to_vec());
+    // A full module needs the room first, and one with a single directory needs its successor first.
+    dropped.retain(|directory| {
+        let rest = without_directory(&text, directory);
+        rest.map(|rest| text = rest).is_none()
+    });
+    text = edit(&text, old.configuration(), found.clone(), test)
+        .ok_or_else(|| Refusal::failed(WHAT, "the configuration has no <service> with content"))?;
+    for directory in &dropped {
         text = without_directory(&text, directory).ok_or_else(|| {
             let why = format!("{} cannot run without {}", record.name, directory.display());
             Refusal::invalid(WHAT, why).next(format!("skcli unprotect {} --dry-run", record.name))

@@ -118,12 +118,12 @@ fn projects_are_added_to_a_running_module() {
     pair.run("s1", "[ -z \"$(docker ps -q)\" ]");
 }
 
-/// One container with 62 named volumes and an anonymous one. With the record, these are as many directories as a module can have.
+/// One container with 61 named volumes and two anonymous ones. With the record, these are as many directories as a module can have.
 const HOARD: &str = r#"tar --create /bin/busybox --dereference 2>/dev/null | docker import - site:1
 mkdir /opt/hoard; cd /opt/hoard
 echo "{services: {hoard: {image: 'site:1', container_name: hoard, restart: always, stop_signal: SIGKILL,
-    command: [/bin/busybox, sh, -c, 'echo start >>/scratch/starts; exec /bin/busybox sleep 1d'], volumes: [$(seq 62 | sed 's|.*|v&:/v/&,|' | xargs) /scratch]}},
-    volumes: {$(seq -f 'v%g: {},' 62)}}" >compose.yaml
+    command: [/bin/busybox, sh, -c, 'echo start >>/scratch/starts; echo start >/v/0/starts; exec /bin/busybox sleep 1d'], volumes: [/v/0, $(seq 61 | sed 's|.*|v&:/v/&,|' | xargs) /scratch]}},
+    volumes: {$(seq -f 'v%g: {},' 61)}}" >compose.yaml
 docker compose up -d 2>/dev/null"#;
 
 #[test]
