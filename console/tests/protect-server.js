@@ -6,6 +6,8 @@ import { browserSuite, visit } from "./page/browser.js";
 import { inspect } from "./page/inspect.js";
 
 const SERVER = "10.77.1.1";
+/** The dialog stays open while the system is copied, booted and sent to the standby. */
+const CONVERSION_DEADLINE_MS = 120_000;
 const link = process.argv[2].split("#enter=")[1];
 
 browserSuite(
@@ -21,7 +23,7 @@ browserSuite(
       await marie.press("Check", marie.dialog);
       await marie.sees("replicated: /sidekick-systems/s1-system", marie.dialog);
       await inspect(marie);
-      await marie.confirm("Protect");
+      await marie.confirm("Protect", CONVERSION_DEADLINE_MS);
       await marie.sees("Remove the protection…");
     });
   },

@@ -100,7 +100,7 @@ export async function visit(server, options) {
   return visitor;
 }
 
-export const until = (what, look) => lab.until(what, look, DEADLINE_MS);
+export const until = (what, look, deadlineMs = DEADLINE_MS) => lab.until(what, look, deadlineMs);
 
 /** Prints a time, and judges it where nothing else runs. */
 export function within(t, what, ms, limitMs) {
@@ -184,13 +184,14 @@ class Visitor {
   }
 
   /** Presses the button of the dialog, and waits until the change is made. */
-  async confirm(name) {
+  async confirm(name, deadlineMs) {
     await this.press(name, this.dialog);
-    await until("the end of the dialog", async () => {
+    const isClosed = async () => {
       const open = await this.dialog.allInnerTexts();
       assert.equal(open.length, 0, open[0]);
       return true;
-    });
+    };
+    await until("the end of the dialog", isClosed, deadlineMs);
   }
 
   /** At a change that needs a recent login: types the password, unless it was typed within 15 minutes and must not be asked. */
