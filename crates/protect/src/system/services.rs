@@ -23,6 +23,9 @@ const OF_PODMAN: [&str; 7] = [
     "slirp4netns",
 ];
 
+/// A server that exits sooner than this after its start has never served.
+const SERVING_MIN: Duration = Duration::from_secs(10);
+
 /// The units that are active, failed or recorded.
 #[derive(Default)]
 pub(super) struct Services {
@@ -153,10 +156,13 @@ impl Services {
                 ports.entry(bound.port()).or_default().insert(process.id);
             }
             let own = all.iter().filter(|process| is_own(process));
+            let has_ports = record.get(name).is_some_and(|ports| !ports.is_empty());
+            let has_started_last = || journal::has_started_last(inside, Subject::parse(name));
             let described = Seen {
-                state: state_of(unit, || {
-                    journal::has_started_last(inside, Subject::parse(name))
-                }),
+                state: match state_of(unit, has_started_last) {
+                    State::Ended if is_false_start(unit, has_ports) => State::Failed,
+                    state => state,
+                },
                 is_enabled: unit.is_enabled(),
                 has_run: unit.get("Type") != "oneshot"
                     && Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"))
@@ -192,6 +198,15 @@ pub(super) fn is_cyclic(inside: &Inside, name: &str, unit: &Unit) -> bool {
             && journal::has_restarted_without_failure(inside, Subject::parse(name))
 }
 
+/// Whether a server that the boot starts has exited at once. Some report success when their database is not ready yet.
+fn is_false_start(unit: &Unit, has_ports: bool) -> bool {
+    let time = |event| Duration::from_micros(unit.number(&format!("{event}TimestampMonotonic")));
+    let (began, ended) = (time("ActiveEnter"), time("ActiveExit"));
+    let is_server = has_ports || ["forking", "notify"].contains(&unit.get("Type"));
+    let was_brief = !began.is_zero() && ended.saturating_sub(began) < SERVING_MIN;
+    is_server && was_brief && unit.is_enabled() && unit.state() == "inactive"
+}
+
 fn is_between_runs(unit: &Unit) -> bool {
     unit.get("SubState") == "auto-restart" && unit.get("Result") == "success"
 }
@@ -209,5 +224,24 @@ fn state_of(unit: &Unit, has_started_last: impl Fn() -> bool) -> State {
         "inactive" if units::has_ended_by_itself(unit, has_started_last) => State::Ended,
         "inactive" => State::Stopped,
         _ => State::Changing,
+    }
+}
+
+#[test]
+fn regression_a_server_that_exits_at_once_has_failed() {
+    for (kind, boot, seconds, has_ports, expected) in [
+        ("forking", "enabled", 0, false, true),
+        ("simple", "enabled", 9, true, true),
+        ("simple", "enabled", 0, false, false),
+        ("forking", "enabled", 60, true, false),
+        ("forking", "disabled", 0, true, false),
+    ] {
+        let ended = 5 + seconds * 1_000_000;
+        let unit = Unit::parse(&format!(
+            "Type={kind}\nUnitFileState={boot}\nActiveState=inactive\n\
+            ActiveEnterTimestampMonotonic=5\nActiveExitTimestampMonotonic={ended}"
+        ));
+        let found = is_false_start(&unit, has_ports);
+        assert_eq!(found, expected, "{kind} {boot} {seconds}");
     }
 }
