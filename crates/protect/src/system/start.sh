@@ -35,6 +35,8 @@ connect() {
     ip link set "$link" addrgenmode none 2>/dev/null || true
     ip -netns "$space" link set "$interface" addrgenmode none 2>/dev/null || true
     ip -netns "$space" link set lo up
+    # Without any such address, getaddrinfo(3) refuses "::" to a server that could listen there before.
+    ip -netns "$space" address add fe80::1/128 dev lo 2>/dev/null || true
     ip -netns "$space" address add "$address/$prefix_length" broadcast + dev "$interface"
     ip -netns "$space" link set "$interface" up
 

@@ -365,6 +365,18 @@ fn two_servers_protect_each_other() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn regression_a_server_can_still_listen_on_all_ipv6_addresses() {
+    let listen = r#"perl -MIO::Socket::IP -e 'IO::Socket::IP->new(LocalAddr => "::", LocalPort => 4949, Listen => 1) or die $@'"#;
+    let pair = Pair::of_office("", &format!("{listen}; {}", ARCHIVE.replace("520M", "1M")));
+    pair.convert("10.77.1.100");
+    pair.inside("s1", listen);
+    pair.cut("s1");
+    pair.until_client(SERVES);
+    pair.inside("s2", listen);
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn a_second_disk_follows() {
     let pair = Pair::prepared(Image::Whole, [OF_HOST; 2]);
     for server in ["s1", "s2"] {
