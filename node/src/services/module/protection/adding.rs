@@ -143,7 +143,8 @@ pub(super) async fn add(
         }
         lines.extend(steps.into_iter().map(line));
     }
-    let is_queued = new.configuration().rfs.tuning.queues_changes;
+    // All files of a whole server are queued in that way.
+    let is_queued = new.configuration().rfs.tuning.queues_changes && !known.is_whole_server();
     if !found.replicated.is_empty() && is_queued && !found.is_write_behind {
         lines.push(Line::risk("with cache=\"writebehind\", a failover loses the last changes that the application has not synced"));
     }
