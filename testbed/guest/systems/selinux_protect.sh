@@ -17,7 +17,8 @@ install_module() {
     restorecon -R /srv /etc/postgresql /var/log/postgresql
     systemctl enable --now "postgresql@$version-main"
     verify_primary
-    skcli protect "postgresql@$version-main" --name ledger --address "${address:?}" --yes
+    [[ "$(skcli protect --whole-server --address "${address:?}" --dry-run 2>&1)" = *'SELinux is enforcing'* ]]
+    skcli protect "postgresql@$version-main" --name ledger --address "$address" --yes
 }
 
 # A wrong mode, or a wrong label below the mount, is a finding, until it is corrected.

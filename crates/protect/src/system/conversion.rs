@@ -22,10 +22,11 @@ pub use self::proof::ProveSystem;
 pub use self::release::ReleaseSystem;
 use super::files::{Files, Mounts, VOLATILE};
 use super::firewall::Duty;
-use super::health::Record;
+use super::health::{Expectation, Record};
 use super::network::Lan;
 use super::plan::{Exceptions, Server, is_moving};
-use super::runtime::{self, BOOT_SCRIPT};
+use super::runtime::{self, BOOT_SCRIPT, Inside};
+use super::services::Services;
 use super::units::{self, Census, Place};
 use super::{System, below, dependents, observation};
 use crate::error::{Context as _, Error, Result};
@@ -75,6 +76,9 @@ pub(super) struct Conversion {
     /// The containers and the units of users that must run there, by their names in the record.
     #[serde(default, rename = "containers")]
     dependents: Vec<String>,
+    /// Those of both lists that must have processes there.
+    #[serde(default)]
+    daemons: BTreeSet<String>,
     /// What the firewall must do there.
     #[serde(default)]
     firewall: BTreeSet<Duty>,
@@ -107,7 +111,11 @@ impl Conversion {
     /// Everything that must run inside.
     fn record(&self) -> Record {
         let names = self.expected.iter().chain(&self.dependents);
-        names.map(|name| (name.clone(), BTreeSet::new())).collect()
+        let expect = |name| Expectation {
+            is_daemon: self.daemons.contains(name),
+            ..Expectation::default()
+        };
+        names.map(|name| (name.clone(), expect(name))).collect()
     }
 
     fn advance(&mut self, stage: Stage) -> Result<()> {
@@ -172,13 +180,14 @@ impl AdoptSystem {
             stopped: Vec::new(),
             expected: Vec::new(),
             dependents: Vec::new(),
+            daemons: BTreeSet::new(),
             firewall,
             directories: Vec::new(),
             profile: Profile::default(),
             copied_unix_s: 0,
         };
         conversion.advance(Stage::Moving)?;
-        let earlier = profile(&census);
+        let (earlier, earlier_daemons) = (profile(&census), units_with_processes()?);
         // File times lag the clock by a tick. After the sync, each write through a mapping changes one.
         let began_unix_s = now_unix_s() - 1;
         files.sync()?;
@@ -192,6 +201,7 @@ impl AdoptSystem {
             .filter(|unit| unit.is_active() || unit.state() == "activating");
         conversion.stopped = active.map(|unit| unit.id().to_owned()).collect();
         conversion.expected = census.expected();
+        conversion.daemons = &units_with_processes()? & &earlier_daemons;
         conversion.profile = profile(&census).common(&earlier);
         conversion.files = files;
         conversion.advance(Stage::Moving)?;
@@ -230,6 +240,13 @@ fn await_next_second() -> i64 {
         std::thread::sleep(Duration::from_millis(10));
     }
     second()
+}
+
+fn units_with_processes() -> Result<BTreeSet<String>> {
+    let services = Services::list(&Inside::host(), &Record::new())?;
+    let (root, mut all) = (Path::new("/"), processes::all());
+    services.name_processes(root, &mut all);
+    Ok(services.with_processes(root, &all))
 }
 
 /// How the ports of the applications and of SSH respond.

@@ -23,6 +23,16 @@ pub(crate) enum Duty {
 }
 
 impl Duty {
+    pub(super) fn describe_risk(&self) -> String {
+        let what = match self {
+            Duty::Filter => "block ports",
+            Duty::Nat => "translate addresses",
+        };
+        format!(
+            "the system may lack the firewall rules that {what}, because they may belong to a unit that stays with the host"
+        )
+    }
+
     pub(super) fn describe_loss(&self) -> String {
         let what = match self {
             Duty::Filter => "blocks no port",

@@ -9,6 +9,12 @@ use serde::{Deserialize, Serialize};
 
 /// A service gets this time to open its ports, and a port may be silent for as long.
 pub(super) const GRACE: Duration = Duration::from_secs(60);
+/// A server that exits sooner than this after its start has never served.
+pub(super) const SERVING_MIN: Duration = Duration::from_secs(10);
+/// So many such starts are repeated if the unit has no port, and so may be a job after all.
+const FALSE_STARTS_MAX: u32 = 5;
+/// A unit that may be a job counts as a daemon after running for this long.
+const JOB_MAX: Duration = Duration::from_hours(24);
 /// A service is restarted when all its ports that have responded are silent for this long.
 const HANG: Duration = Duration::from_secs(180);
 /// From this port on, numbers are usually chosen at random.
@@ -18,8 +24,18 @@ const LOOP_RESTARTS: u64 = 3;
 const REPAIR_PAUSE_MIN: Duration = Duration::from_secs(5);
 const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// The expected units, with the ports of each. It is replicated, so it also holds after a failover.
-pub(super) type Record = BTreeMap<String, BTreeSet<u16>>;
+/// The expected units. It is replicated, so it also holds after a failover.
+pub(super) type Record = BTreeMap<String, Expectation>;
+
+/// What a unit has shown since an administrator last stopped it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Expectation {
+    pub(super) ports: BTreeSet<u16>,
+    /// Its processes have lasted, so they are neither a job nor part of a script.
+    pub(super) is_daemon: bool,
+    /// It has exited successfully after a real run. That may have been intended, so it is not started again.
+    pub(super) has_ended: bool,
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) enum State {
@@ -45,6 +61,14 @@ pub(super) type Holders = BTreeMap<u16, BTreeSet<u32>>;
 pub(super) struct Seen {
     pub(super) state: State,
     pub(super) is_enabled: bool,
+    /// Its definition suggests a daemon rather than a job.
+    pub(super) is_meant_to_stay: bool,
+    /// It has no process, as after a script.
+    pub(super) is_vacant: bool,
+    /// Its processes are in sessions, which the next boot may attribute to another unit.
+    pub(super) is_adoptive: bool,
+    /// Its last run was too short to have served anyone.
+    pub(super) was_brief: bool,
     /// Whether it has been active since the boot, even if no look saw that.
     pub(super) has_run: bool,
     /// A failure is not repaired, because it may be a job that has done a part of its work, or may have been stopped on purpose.
@@ -84,7 +108,7 @@ pub(super) struct History {
     /// That count when it was last stable.
     stable_restarts: u64,
     reload: u64,
-    /// Whether a process has outlasted that start, and so is no part of a script.
+    /// Whether an adopted process has outlasted that start.
     had_daemon: bool,
     ports: Holders,
     /// Since when it has not been as expected.
@@ -149,7 +173,7 @@ pub(super) fn judge(
                 .is_some_and(|seen| seen.state == State::Failed)
     });
     let mut judgement = Judgement::default();
-    record.retain(|name, ports| {
+    record.retain(|name, expected| {
         let history = histories.entry(name.clone()).or_default();
         let Some(seen) = units.get(name).filter(|seen| seen.state != State::Gone) else {
             return false;
@@ -159,10 +183,12 @@ pub(super) fn judge(
             && (was_failed || history.may_be_stopped && !has_new_failure);
         let is_disabled =
             std::mem::replace(&mut history.is_enabled, seen.is_enabled) && !seen.is_enabled;
-        if is_stopped || seen.state == State::Ended && (ports.is_empty() || is_disabled) {
+        // One that its manager runs again and again is expected anew each time.
+        let is_job = expected.ports.is_empty() && (!expected.is_daemon || seen.is_cyclic);
+        if is_stopped || seen.state == State::Ended && (is_job || is_disabled) {
             return false;
         }
-        let (mut problem, needs_repair) = history.examine(ports, seen, open, now);
+        let (mut problem, needs_repair) = history.examine(expected, seen, open, now);
         if needs_repair && may_repair && history.take_repair(now) {
             judgement.repairs.push(name.clone());
             // This is the regular start of a unit that the boot does not start.
@@ -180,20 +206,32 @@ pub(super) fn judge(
 }
 
 impl History {
-    /// Updates the `expected` ports. Also returns whether a restart may help.
+    /// Updates what is `expected`. Also returns whether a restart may help.
     fn examine(
         &mut self,
-        expected: &mut BTreeSet<u16>,
+        expected: &mut Expectation,
         seen: &Seen,
         open: &BTreeSet<u16>,
         now: Duration,
     ) -> (Option<Problem>, bool) {
         let is_late = now - *self.wrong_since.get_or_insert(now) >= GRACE;
+        let may_retry =
+            !expected.has_ended && (!expected.ports.is_empty() || self.repairs < FALSE_STARTS_MAX);
         match seen.state {
             State::Changing if is_late => return (Some(Problem::Down), false),
             State::Changing => return (Some(Problem::Starting), false),
+            // Some servers exit successfully when their database is not ready yet.
+            State::Ended if seen.was_brief && seen.is_enabled && may_retry => {
+                return (Some(Problem::Down), true);
+            }
             // An administrator may have used a command of the application.
-            State::Ended => return (Some(Problem::Ended), false),
+            State::Ended => {
+                expected.has_ended |= !seen.is_cyclic;
+                return (Some(Problem::Ended), false);
+            }
+            State::Stopped | State::Interrupted if expected.has_ended => {
+                return (Some(Problem::Ended), false);
+            }
             State::Stopped | State::Interrupted | State::Failed | State::Gone => {
                 self.may_be_stopped = false;
                 self.invocation.clear();
@@ -209,11 +247,11 @@ impl History {
             return (Some(Problem::Looping), false);
         }
         // A script leaves its unit active when the daemon exits. An administrator may have stopped that, so it is not restarted.
-        if expected.is_empty() && self.had_daemon && seen.processes.is_empty() {
-            return (Some(Problem::Down), false);
+        if expected.ports.is_empty() && (expected.is_daemon || self.had_daemon) && seen.is_vacant {
+            return (Some(Problem::Ended), false);
         }
         let is_closed = |port: &&u16| !open.contains(port) && !seen.ports.contains_key(port);
-        let closed = Vec::from_iter(expected.iter().filter(is_closed).copied());
+        let closed = Vec::from_iter(expected.ports.iter().filter(is_closed).copied());
         if !closed.is_empty() {
             return (
                 Some(if is_late {
@@ -253,7 +291,7 @@ impl History {
     }
 
     /// Updates what is expected of an active unit. After an administrator's restart or reload, it may have other ports.
-    fn learn(&mut self, expected: &mut BTreeSet<u16>, seen: &Seen, now: Duration) {
+    fn learn(&mut self, expected: &mut Expectation, seen: &Seen, now: Duration) {
         let before = std::mem::replace(&mut self.invocation, seen.invocation.clone());
         let is_reloaded = std::mem::replace(&mut self.reload, seen.reload) != seen.reload;
         let has_crashed = std::mem::replace(&mut self.restarts, seen.restarts) < seen.restarts;
@@ -263,22 +301,31 @@ impl History {
         }
         self.stable_restarts = self.stable_restarts.min(seen.restarts);
         if is_new && !before.is_empty() && !has_crashed {
-            expected.clear();
+            expected.ports.clear();
         } else if !is_new && !seen.ports.is_empty() {
             // A port is lost only if it has closed with its processes.
             for (port, holders) in &self.ports {
                 let is_given_up = is_reloaded || !holders.is_disjoint(&seen.processes);
                 if is_given_up && !seen.ports.contains_key(port) {
-                    expected.remove(port);
+                    expected.ports.remove(port);
                 }
             }
         }
         self.ports.clone_from(&seen.ports);
+        let age = now - self.started_at;
+        expected.has_ended &= age < SERVING_MIN;
         // A port that opens later may belong to one call or transfer.
-        if now - self.started_at < GRACE {
-            expected.extend(seen.ports.range(..RANDOM_PORTS).map(|(port, _)| port));
+        if age < GRACE {
+            let fixed = seen.ports.range(..RANDOM_PORTS);
+            expected.ports.extend(fixed.map(|(port, _)| port));
         } else {
-            self.had_daemon |= !seen.processes.is_empty();
+            match seen.is_adoptive {
+                true => self.had_daemon = true,
+                false => {
+                    expected.is_daemon |=
+                        !seen.is_vacant && (seen.is_meant_to_stay || age >= JOB_MAX)
+                }
+            }
             self.stable_restarts = seen.restarts;
         }
     }

@@ -210,7 +210,7 @@ impl ObserveSystem {
             store(&self.system, &record)?;
         }
         *restarted = judgement.repairs;
-        let is_expected = |port| record.values().any(|ports| ports.contains(&port));
+        let is_expected = |port| record.values().any(|unit| unit.ports.contains(&port));
         let strays = held.iter().filter(|(process, bound, _)| {
             !is_expected(bound.port()) && services.is_stray(&inside.root(), process)
         });
@@ -359,7 +359,8 @@ fn regression_a_slow_systemd_is_not_hung() {
 
 #[test]
 fn a_stored_record_opens() {
-    let record: Record =
-        serde_json::from_str(r#"{"cron.service":[],"nginx.service":[80,443]}"#).unwrap();
-    assert_eq!(record["nginx.service"], [80, 443].into());
+    let sample = r#"{"cron.service":{"ports":[],"is_daemon":true,"has_ended":true},"nginx.service":{"ports":[80,443],"is_daemon":false,"has_ended":false}}"#;
+    let record: Record = serde_json::from_str(sample).unwrap();
+    assert!(record["cron.service"].is_daemon);
+    assert_eq!(record["nginx.service"].ports, [80, 443].into());
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::conversion::{Conversion, STATE, Stage};
 use super::files::{Entry, Files, Mounts, Uses};
+use super::firewall::Duty;
 use super::network::{self, Lan};
 use super::runtime::{self, CheckSystemHost};
 use super::sessions::{is_scope_of_service, listens_for_others};
@@ -17,7 +18,7 @@ use super::units::{Census, Place, is_tracked};
 use super::{containers, dependents, firewall};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
-use crate::{Error, Result, tree};
+use crate::{Error, Result, selinux, tree};
 
 /// The files in `/dev` that a system has too.
 const DEVICES: &str =
@@ -85,7 +86,9 @@ pub(super) struct Server {
     pub(super) lan: Lan,
     pub(super) files: Files,
     /// What the firewall must also do inside.
-    pub(super) firewall: BTreeSet<firewall::Duty>,
+    pub(super) firewall: BTreeSet<Duty>,
+    /// What it may cease to do, because a unit stays with the host.
+    optional_duties: BTreeSet<Duty>,
     entries: Vec<Entry>,
     mounts: Mounts,
 }
@@ -96,6 +99,12 @@ impl PlanSystem {
             return Err(Error::new(
                 "this server was not booted with systemd, or the daemon runs with --root",
                 "",
+            ));
+        }
+        if selinux::is_enforcing() {
+            return Err(Error::new(
+                "SELinux is enforcing, and a mirror has one label for all its files",
+                "skcli protect UNIT --address IP    # or make SELinux permissive on both servers",
             ));
         }
         let mut needs = CheckSystemHost::new(self.address, runtime::kernel_modules(root));
@@ -270,12 +279,6 @@ impl Server {
         address: Ipv4Addr,
         exceptions: &Exceptions,
     ) -> Result<Server> {
-        if std::fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode == b"1") {
-            return Err(Error::new(
-                "SELinux is enforcing, and a mirror has one label for all its files",
-                "skcli protect UNIT --address IP    # or make SELinux permissive on both servers",
-            ));
-        }
         let (census, lan) = (Census::take(&exceptions.units)?, Lan::of(address)?);
         let is_known = |name: &&String| {
             census
@@ -335,15 +338,18 @@ impl Server {
         {
             return Err(in_the_way(&directory));
         }
+        // A tunnel that stays with the host takes its NAT along.
+        let is_required = |duty: &Duty| match duty {
+            Duty::Filter => !census.lacks_firewall(),
+            Duty::Nat => exceptions.units.is_empty(),
+        };
+        let (firewall, optional_duties) = firewall::duties()?.into_iter().partition(is_required);
         Ok(Server {
             census,
             lan,
             files,
-            // The rules may be those of a unit that stays with the host.
-            firewall: match exceptions.units.is_empty() {
-                true => firewall::duties()?,
-                false => BTreeSet::new(),
-            },
+            firewall,
+            optional_duties,
             entries,
             mounts,
         })
@@ -363,6 +369,7 @@ impl Server {
         {
             risks.push("the host still accepts its present SSH logins, and files that they upload there do not reach the system".to_owned());
         }
+        risks.extend(self.optional_duties.iter().map(Duty::describe_risk));
         let further = self.lan.further_addresses(address)?;
         if !further.is_empty() {
             risks.push(format!(

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use super::health::{Holders, Record, Seen, State};
+use super::health::{Holders, Record, SERVING_MIN, Seen, State};
 use super::runtime::Inside;
 use super::subject::{Manager, Subject};
 use super::{journal, sessions, units};
@@ -22,9 +22,6 @@ const OF_PODMAN: [&str; 7] = [
     "rootlessport",
     "slirp4netns",
 ];
-
-/// A server that exits sooner than this after its start has never served.
-const SERVING_MIN: Duration = Duration::from_secs(10);
 
 /// The units that are active, failed or recorded.
 #[derive(Default)]
@@ -125,6 +122,17 @@ impl Services {
         }
     }
 
+    /// The units that have some of the named processes `all` in their own control groups.
+    pub(super) fn with_processes(&self, root: &Path, all: &[Process]) -> BTreeSet<String> {
+        let own = all.iter().filter(|process| {
+            self.units
+                .get(&process.unit)
+                .is_some_and(|unit| !is_foreign(process, unit))
+                && !sessions::is_scope_of_service(root, &process.control_groups())
+        });
+        own.map(|process| process.unit.clone()).collect()
+    }
+
     /// Whether no boot would start `process`, because it comes from a login or from `systemd-run`.
     pub(super) fn is_stray(&self, root: &Path, process: &Process) -> bool {
         let is_of_login =
@@ -143,27 +151,24 @@ impl Services {
         (all, held): (&[Process], &[(&Process, SocketAddr, bool)]),
         booted_at: Duration,
     ) -> BTreeMap<String, Seen> {
-        let mut seen = BTreeMap::new();
+        let (mut seen, with_processes) =
+            (BTreeMap::new(), self.with_processes(&inside.root(), all));
         for (name, unit) in &self.units {
-            let is_own = |process: &Process| {
-                let is_helper = OF_PODMAN
-                    .iter()
-                    .any(|start| process.name.starts_with(start));
-                process.unit == *name && !(is_helper && unit.get("SubState") == "exited")
-            };
+            let is_own = |process: &Process| process.unit == *name && !is_foreign(process, unit);
             let mut ports = Holders::new();
             for (process, bound, _) in held.iter().filter(|(process, ..)| is_own(process)) {
                 ports.entry(bound.port()).or_default().insert(process.id);
             }
             let own = all.iter().filter(|process| is_own(process));
-            let has_ports = record.get(name).is_some_and(|ports| !ports.is_empty());
+            let processes = BTreeSet::from_iter(own.map(|process| process.id));
             let has_started_last = || journal::has_started_last(inside, Subject::parse(name));
             let described = Seen {
-                state: match state_of(unit, has_started_last) {
-                    State::Ended if is_false_start(unit, has_ports) => State::Failed,
-                    state => state,
-                },
+                state: state_of(unit, has_started_last),
                 is_enabled: unit.is_enabled(),
+                is_meant_to_stay: is_meant_to_stay(unit),
+                is_vacant: processes.is_empty(),
+                is_adoptive: !processes.is_empty() && !with_processes.contains(name),
+                was_brief: was_brief(unit),
                 has_run: unit.get("Type") != "oneshot"
                     && Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"))
                         > booted_at,
@@ -171,7 +176,7 @@ impl Services {
                 restarts: unit.number("NRestarts"),
                 is_cyclic: is_cyclic(inside, name, unit),
                 reload: unit.number("StateChangeTimestampMonotonic"),
-                processes: own.map(|process| process.id).collect(),
+                processes,
                 ports,
                 ..Seen::default()
             };
@@ -198,13 +203,24 @@ pub(super) fn is_cyclic(inside: &Inside, name: &str, unit: &Unit) -> bool {
             && journal::has_restarted_without_failure(inside, Subject::parse(name))
 }
 
-/// Whether a server that the boot starts has exited at once. Some report success when their database is not ready yet.
-fn is_false_start(unit: &Unit, has_ports: bool) -> bool {
+/// Whether a process in `unit` belongs to a container, or to a unit of the user whose manager it is.
+fn is_foreign(process: &Process, unit: &Unit) -> bool {
+    let is_named = |start: &&str| process.name.starts_with(start);
+    unit.get("SubState") == "exited" && OF_PODMAN.iter().any(is_named)
+        || units::user_of(unit.id()).is_some()
+}
+
+fn was_brief(unit: &Unit) -> bool {
     let time = |event| Duration::from_micros(unit.number(&format!("{event}TimestampMonotonic")));
     let (began, ended) = (time("ActiveEnter"), time("ActiveExit"));
-    let is_server = has_ports || ["forking", "notify"].contains(&unit.get("Type"));
-    let was_brief = !began.is_zero() && ended.saturating_sub(began) < SERVING_MIN;
-    is_server && was_brief && unit.is_enabled() && unit.state() == "inactive"
+    unit.state() == "inactive" && !began.is_zero() && ended.saturating_sub(began) < SERVING_MIN
+}
+
+/// Whether the boot starts it, or it is of a type that only daemons have. A script that remains active may have started one.
+fn is_meant_to_stay(unit: &Unit) -> bool {
+    unit.is_enabled()
+        || !unit.get("WantedBy").is_empty()
+        || !["simple", "exec", "idle"].contains(&unit.get("Type"))
 }
 
 fn is_between_runs(unit: &Unit) -> bool {
@@ -224,24 +240,5 @@ fn state_of(unit: &Unit, has_started_last: impl Fn() -> bool) -> State {
         "inactive" if units::has_ended_by_itself(unit, has_started_last) => State::Ended,
         "inactive" => State::Stopped,
         _ => State::Changing,
-    }
-}
-
-#[test]
-fn regression_a_server_that_exits_at_once_has_failed() {
-    for (kind, boot, seconds, has_ports, expected) in [
-        ("forking", "enabled", 0, false, true),
-        ("simple", "enabled", 9, true, true),
-        ("simple", "enabled", 0, false, false),
-        ("forking", "enabled", 60, true, false),
-        ("forking", "disabled", 0, true, false),
-    ] {
-        let ended = 5 + seconds * 1_000_000;
-        let unit = Unit::parse(&format!(
-            "Type={kind}\nUnitFileState={boot}\nActiveState=inactive\n\
-            ActiveEnterTimestampMonotonic=5\nActiveExitTimestampMonotonic={ended}"
-        ));
-        let found = is_false_start(&unit, has_ports);
-        assert_eq!(found, expected, "{kind} {boot} {seconds}");
     }
 }

@@ -13,7 +13,7 @@ const UNIT_FILE_BYTES_MAX: u64 = 64 << 10;
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,Result,Job,Type,Transient,TriggeredBy,ConsistsOf,FragmentPath,SourcePath,\
     UnitFileState,DefaultDependencies,InvocationID,ConditionResult,ConditionTimestampMonotonic,InactiveExitTimestampMonotonic,\
     ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic,StateChangeTimestampMonotonic,\
-    NRestarts,Restart,RemainAfterExit";
+    NRestarts,Restart,RemainAfterExit,WantedBy";
 
 /// These would configure the host's addresses or kernel, so they are masked even if they are installed later.
 const ALWAYS_MASKED: &str = "NetworkManager.service console-getty.service dhcpcd.service ifup@.service network.service networking.service \
@@ -32,6 +32,8 @@ const OF_HOST: &str = "ModemManager NetworkManager* acpid alsa-* amazon-ssm-agen
 const OF_BOTH: &str = "apt-daily* apt-listchanges auth-rpcgss-module dbus dbus-broker dnf-* dpkg-db-backup fail2ban firewalld gssproxy ip6tables \
     iptables logrotate man-db netfilter-persistent nfs-blkmap nfs-idmapd nfs-utils nftables nscd nslcd packagekit polkit rpc-* rpcbind rsyslog \
     ssh sshd sshd-* sssd* syslog syslog-ng systemd-* ufw unattended-upgrades user user-runtime-dir";
+
+const FIREWALLS: &str = "firewalld ip6tables iptables netfilter-persistent nftables ufw";
 
 /// Units that only work together, so that `--without` for one leaves all with the host, and the directories that they keep there.
 const FAMILIES: [(&str, &str); 5] = [
@@ -120,6 +122,11 @@ impl Census {
         paths
     }
 
+    /// Whether the operator has left the service of a firewall with the host.
+    pub(super) fn lacks_firewall(&self) -> bool {
+        self.at(Place::Host).any(|unit| is_listed(unit, FIREWALLS))
+    }
+
     /// The units that must not start inside.
     pub(super) fn masked(&self) -> BTreeSet<&str> {
         let of_host = self.at(Place::Host).map(Unit::id);
@@ -183,15 +190,15 @@ pub(super) fn has_failed_to_stop(unit: &Unit) -> bool {
 }
 
 /// Whether an inactive service was not asked to stop. One that a socket or D-Bus starts may exit whenever it is idle.
-/// `has_started_last` decides if systemd remembers no run of it.
+/// `has_started_last` decides if systemd remembers no run of it, or has not known its main process.
 pub(super) fn has_ended_by_itself(unit: &Unit, has_started_last: impl Fn() -> bool) -> bool {
     let time = |event| unit.number(&format!("{event}TimestampMonotonic"));
     unit.get("RemainAfterExit") == "no"
         && unit.get("TriggeredBy").is_empty()
-        && unit.get("Type") != "dbus"
-        && match time("InactiveExit") {
-            0 => has_started_last(),
-            began => (began + 1..=time("ActiveExit")).contains(&time("ExecMainExit")),
+        && !["dbus", "oneshot"].contains(&unit.get("Type"))
+        && match time("ExecMainExit") {
+            exited if exited > time("InactiveExit") => exited <= time("ActiveExit"),
+            _ => has_started_last(),
         }
 }
 
@@ -341,6 +348,25 @@ mod tests {
                 is_requested,
                 "{properties}"
             );
+        }
+    }
+
+    #[test]
+    fn regression_the_journal_decides_about_an_end_without_a_main_process() {
+        for (kind, [started, left, exited], expected) in [
+            ("simple", [1, 6, 5], [true, true]),
+            ("simple", [1, 5, 6], [false, false]),
+            ("oneshot", [1, 6, 5], [false, false]),
+            ("simple", [0, 0, 0], [false, true]),
+            ("forking", [1, 6, 0], [false, true]),
+            ("forking", [7, 9, 5], [false, true]),
+        ] {
+            let properties = format!(
+                "Type={kind} RemainAfterExit=no InactiveExitTimestampMonotonic={started} ActiveExitTimestampMonotonic={left} ExecMainExitTimestampMonotonic={exited}"
+            );
+            let unit = unit("erp.service", &properties);
+            let found = [false, true].map(|logged| has_ended_by_itself(&unit, || logged));
+            assert_eq!(found, expected, "{properties}");
         }
     }
 

@@ -116,7 +116,8 @@ impl System {
     fn compare(&self, conversion: &Conversion, engines: &mut Engines) -> Result<Finding> {
         let (inside, record) = (Inside::of(&self.module)?, conversion.record());
         let services = Services::list(&inside, &record)?;
-        let all = processes::within(&self.unit());
+        let mut all = processes::within(&self.unit());
+        services.name_processes(&inside.root(), &mut all);
         let (containers, outcome) = engines.observe(
             &inside,
             (&services, &all),
@@ -124,7 +125,8 @@ impl System {
             conversion.copied_unix_s,
         );
         let mut finding = Finding::default();
-        for name in record.into_keys() {
+        let with_processes = services.with_processes(&inside.root(), &all);
+        for (name, expected) in record {
             let (lack, has_failure, start) =
                 match (services.units.get(&name), containers.get(&name)) {
                     (Some(unit), _) if services::is_cyclic(&inside, &name, unit) => continue,
@@ -133,7 +135,11 @@ impl System {
                         let is_back =
                             unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot";
                         let has_failure = !["", "success"].contains(&unit.get("Result"));
-                        let lack = (!is_back).then(|| format!("is {}", unit.state()));
+                        let is_vacant = expected.is_daemon && !with_processes.contains(&name);
+                        let lack = match is_back {
+                            true => is_vacant.then(|| "has no process".to_owned()),
+                            false => Some(format!("is {}", unit.state())),
+                        };
                         (lack, has_failure, unit.get("InvocationID"))
                     }
                     // One that has ended has finished its job. If it was a server, its ports are missing.

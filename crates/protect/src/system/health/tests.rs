@@ -11,7 +11,14 @@ struct Watch {
 impl Watch {
     fn new() -> Watch {
         Watch {
-            record: [("web".to_owned(), [80].into())].into(),
+            record: [(
+                "web".to_owned(),
+                Expectation {
+                    ports: [80].into(),
+                    ..Expectation::default()
+                },
+            )]
+            .into(),
             histories: BTreeMap::new(),
             open: BTreeSet::new(),
             may_repair: true,
@@ -56,6 +63,7 @@ fn state(state: State) -> Seen {
 fn active(invocation: &str, ports: &[u16]) -> Seen {
     Seen {
         invocation: invocation.to_owned(),
+        is_meant_to_stay: true,
         processes: [1].into(),
         ports: ports.iter().map(|port| (*port, [1].into())).collect(),
         ..state(State::Active)
@@ -164,7 +172,7 @@ fn random_and_late_ports_are_not_expected_after_a_failover() {
     watch.web(0, active("a", &[80, 62708]));
     watch.web(10, active("a", &[80, 443, 62708]));
     watch.web(100, active("a", &[80, 443, 10002, 62708]));
-    assert_eq!(watch.record["web"], [80, 443].into());
+    assert_eq!(watch.record["web"].ports, [80, 443].into());
 }
 
 #[test]
@@ -217,6 +225,7 @@ fn a_daemon_that_was_restarted_from_a_login_still_has_its_port() {
     watch.web(100, active("a", &[80]));
     watch.open.insert(80);
     let empty = Seen {
+        is_vacant: true,
         processes: BTreeSet::new(),
         ..active("a", &[])
     };
@@ -226,15 +235,90 @@ fn a_daemon_that_was_restarted_from_a_login_still_has_its_port() {
 #[test]
 fn regression_a_script_that_has_lost_its_daemon_is_reported() {
     let empty = |invocation| Seen {
-        processes: BTreeSet::new(),
+        is_vacant: true,
         ..active(invocation, &[])
     };
     let mut watch = Watch::new();
     watch.at(0, [("worker", active("a", &[]))]);
     assert_eq!(watch.at(10, [("worker", empty("a"))]), "");
     watch.at(60, [("worker", active("a", &[]))]);
-    assert_eq!(watch.at(70, [("worker", empty("a"))]), "worker Down");
-    assert_eq!(watch.at(80, [("worker", empty("b"))]), "");
+    assert_eq!(watch.at(70, [("worker", empty("a"))]), "worker Ended");
+    assert_eq!(watch.at(80, [("worker", empty("b"))]), "worker Ended");
+    // A failover keeps only the record.
+    watch.histories.clear();
+    assert_eq!(watch.at(90, [("worker", active("c", &[]))]), "");
+    assert_eq!(watch.at(100, [("worker", empty("c"))]), "worker Ended");
+    assert_eq!(watch.at(110, [("worker", state(State::Stopped))]), "");
+}
+
+#[test]
+fn an_adopted_daemon_is_expected_only_until_the_next_start() {
+    let mut watch = Watch::new();
+    for second in [0, 60] {
+        let adoptive = Seen {
+            is_adoptive: true,
+            ..active("a", &[])
+        };
+        watch.at(second, [("vendor", adoptive)]);
+    }
+    for (second, invocation, expected) in [(70, "a", "vendor Ended"), (80, "b", "")] {
+        let vacant = Seen {
+            is_vacant: true,
+            ..active(invocation, &[])
+        };
+        assert_eq!(watch.at(second, [("vendor", vacant)]), expected);
+    }
+}
+
+#[test]
+fn regression_a_daemon_without_a_port_is_reported_when_it_exits_successfully() {
+    for (is_meant_to_stay, seconds, is_cyclic, expected) in [
+        (true, 59, false, ""),
+        (true, 60, false, "worker Ended"),
+        (true, 60, true, ""),
+        (false, 86_399, false, ""),
+        (false, 86_400, false, "worker Ended"),
+    ] {
+        let mut watch = Watch::new();
+        for second in [0, seconds] {
+            let running = Seen {
+                is_meant_to_stay,
+                ..active("a", &[])
+            };
+            watch.at(second, [("worker", running)]);
+        }
+        let ended = Seen {
+            is_cyclic,
+            ..state(State::Ended)
+        };
+        assert_eq!(
+            watch.at(seconds + 1, [("worker", ended)]),
+            expected,
+            "{seconds}"
+        );
+    }
+}
+
+#[test]
+fn regression_only_a_known_server_is_restarted_after_a_false_start() {
+    let ended = |is_enabled| Seen {
+        is_enabled,
+        was_brief: true,
+        ..state(State::Ended)
+    };
+    let mut watch = Watch::new();
+    watch
+        .record
+        .entry("worker".to_owned())
+        .or_default()
+        .is_daemon = true;
+    watch.record.entry("job".to_owned()).or_default();
+    let all = |is_enabled| ["job", "web", "worker"].map(|name| (name, ended(is_enabled)));
+    assert_eq!(
+        watch.at(0, all(true)),
+        "web Down, worker Down, restart web, restart worker"
+    );
+    assert_eq!(watch.at(10, all(false)), "");
 }
 
 #[test]
@@ -308,4 +392,41 @@ fn a_container_starts_again_after_a_restart_of_its_engine() {
         watch.web(10, state(State::Interrupted)),
         "web Starting, restart web"
     );
+}
+
+#[test]
+fn regression_what_may_be_a_job_is_not_repeated() {
+    let brief = || Seen {
+        is_enabled: true,
+        was_brief: true,
+        ..state(State::Ended)
+    };
+    let marked = || {
+        let mut watch = Watch::new();
+        for second in [0, 60] {
+            watch.at(second, [("import", active("a", &[]))]);
+        }
+        watch
+    };
+    let mut watch = marked();
+    watch.at(70, [("import", state(State::Ended))]);
+    watch.histories.clear();
+    assert_eq!(
+        watch.at(80, [("import", state(State::Stopped))]),
+        "import Ended"
+    );
+    assert_eq!(watch.at(90, [("import", brief())]), "import Ended");
+    for second in [100, 110] {
+        watch.at(second, [("import", active("b", &[]))]);
+    }
+    watch.histories.clear();
+    assert_eq!(
+        watch.at(120, [("import", state(State::Stopped))]),
+        "import Starting, restart import"
+    );
+
+    let mut watch = marked();
+    let restarts =
+        (70..2000).filter(|second| watch.at(*second, [("import", brief())]).contains("restart"));
+    assert_eq!(restarts.count(), 5);
 }

@@ -3,6 +3,8 @@
 mod cost;
 mod docker;
 mod health;
+mod operations;
+mod refusals;
 
 use testbed::guest::Image;
 use testbed::lab::CLIENT;

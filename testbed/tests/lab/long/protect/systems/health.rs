@@ -1,6 +1,6 @@
 //! Failures inside a system that leave its units active.
 
-use super::{INSIDE, PROTECT, Pair};
+use super::{ARCHIVE, INSIDE, PROTECT, Pair, SERVES};
 
 impl Pair {
     /// A port may be silent for a minute, and is probed every 30 s, which is longer than one wait lasts.
@@ -137,4 +137,67 @@ fn regression_the_services_of_a_user_are_watched() {
     pair.inside("s2", &format!("{user} stop bot"));
     pair.until("s2", "! grep bot /sidekick-systems/office/units.json");
     pair.wait_healthy();
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_daemons_without_ports_are_reported_but_a_job_runs_once() {
+    let pair = Pair::of_office("", include_str!("daemons.sh"));
+    pair.convert("10.77.1.100");
+    pair.inside(
+        "s1",
+        "systemctl enable greeting; sync /etc/systemd/system/multi-user.target.wants",
+    );
+    pair.cut("s1");
+    pair.until("s2", &format!("{INSIDE} systemctl is-active eager"));
+    pair.power_on("s1");
+    pair.wait_healthy();
+    pair.inside(
+        "s2",
+        "pkill -xf 'sleep 1001d'; pkill -KILL -xf 'sleep 100[23]d'",
+    );
+    pair.wait_reported_late(&[
+        "mailer.service does not run",
+        "pool.service does not run",
+        "script.service does not run",
+    ]);
+    pair.inside("s2", "systemctl restart mailer pool script");
+    pair.wait_healthy();
+    pair.inside("s2", "systemctl stop mailer pool script");
+    pair.until(
+        "s2",
+        "! grep -e mailer -e pool -e script /sidekick-systems/office/units.json",
+    );
+    pair.wait_healthy();
+    pair.inside("s2", "[ $(wc -l </root/greetings) = 1 ]");
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_system_that_hangs_restarts_and_one_that_keeps_crashing_fails_over() {
+    let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));
+    pair.convert("10.77.1.100");
+    let init = "$(pgrep -P $(pgrep -x systemd-nspawn))";
+    let frozen = pair.run("s1", &format!("kill -STOP {init}; echo {init}"));
+    let is_replaced = || pair.attempt("s1", &format!("! kill -0 {frozen}"));
+    // It counts as hung after three minutes, and its shutdown then has to time out.
+    testbed::wait::until(
+        "the end of the hung system",
+        6 * super::DEADLINE,
+        is_replaced,
+    )
+    .unwrap();
+    pair.until_client(SERVES);
+    pair.wait_healthy();
+    pair.run(
+        "s1",
+        &format!("{INSIDE} true; skcli module failures office | grep 'does not respond'"),
+    );
+
+    pair.run(
+        "s1",
+        "systemd-run --unit=fault sh -c 'while sleep 1; do pkill -KILL -P $(pgrep -x systemd-nspawn); done'",
+    );
+    pair.until("s2", &format!("{INSIDE} true"));
+    pair.until_client(SERVES);
 }
