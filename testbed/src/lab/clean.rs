@@ -1,7 +1,6 @@
 //! Removing what dead labs left: directories and cgroups. Living labs are never touched.
 
 use super::{cgroup, files};
-use std::fs;
 use std::path::Path;
 
 /// Removes directories and cgroups of labs whose process is gone. Returns their names.
@@ -16,7 +15,7 @@ pub fn remove_dead_labs() -> anyhow::Result<Vec<String>> {
             continue;
         }
         cgroup::remove_lab(name);
-        match fs::remove_dir_all(directory) {
+        match files::remove(directory) {
             Ok(()) => removed.push(name.clone()),
             // Another process cleans at the same time.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}

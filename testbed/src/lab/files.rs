@@ -115,10 +115,22 @@ impl Drop for Site {
         if self.is_kept {
             return;
         }
-        if let Err(error) = fs::remove_dir_all(&self.directory) {
+        if let Err(error) = remove(&self.directory) {
             tracing::warn!(directory = %self.directory.display(), %error, "lab directory not removed");
         }
     }
+}
+
+/// Removes the directory of a lab, even if a test has left immutable or append-only files there.
+pub(super) fn remove(directory: &Path) -> std::io::Result<()> {
+    fs::remove_dir_all(directory).or_else(|_| {
+        // It also fails for each link and device, which have no flags.
+        std::process::Command::new("chattr")
+            .args(["-R", "-f", "-ia"])
+            .arg(directory)
+            .output()?;
+        fs::remove_dir_all(directory)
+    })
 }
 
 /// The description of a lab for other processes.
