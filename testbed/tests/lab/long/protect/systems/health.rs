@@ -180,10 +180,10 @@ fn a_system_that_hangs_restarts_and_one_that_keeps_crashing_fails_over() {
     let init = "$(pgrep -P $(pgrep -x systemd-nspawn))";
     let frozen = pair.run("s1", &format!("kill -STOP {init}; echo {init}"));
     let is_replaced = || pair.attempt("s1", &format!("! kill -0 {frozen}"));
-    // It counts as hung after three minutes, and its shutdown then has to time out.
+    // It counts as hung after three minutes of queries that time out. Its stop must not wait for a shutdown.
     testbed::wait::until(
         "the end of the hung system",
-        6 * super::DEADLINE,
+        4 * super::DEADLINE,
         is_replaced,
     )
     .unwrap();
@@ -191,7 +191,7 @@ fn a_system_that_hangs_restarts_and_one_that_keeps_crashing_fails_over() {
     pair.wait_healthy();
     pair.run(
         "s1",
-        &format!("{INSIDE} true; skcli module failures office | grep 'does not respond'"),
+        &format!("{INSIDE} true; skcli module log office | grep 'does not respond'"),
     );
 
     pair.run(

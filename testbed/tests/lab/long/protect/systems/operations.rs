@@ -73,7 +73,7 @@ fn a_login_works_through_the_maintenance_of_a_host() {
     login("echo noted >note; systemctl is-active archive");
     pair.run("s1", "skcli node maintenance on --reason kernel");
     pair.cut("s1");
-    assert_eq!(login("echo $(hostname) $(cat note)"), "s1 noted");
+    assert_eq!(login("echo $(hostname) $(cat note)"), "s1 noted\n");
     pair.power_on("s1");
     pair.until("s1", "skcli node maintenance off");
     pair.wait_healthy();
