@@ -32,6 +32,8 @@ pub struct Holder {
     pub process: u32,
     /// Its name.
     pub name: String,
+    /// The directory that it uses.
+    pub directory: PathBuf,
     /// The process has its working directory there, and no open file.
     pub only_stands: bool,
     /// The systemd unit of the process.
@@ -125,13 +127,15 @@ impl FileSystemPlace {
     }
 }
 
-/// The first process other than this one that uses `directory` or anything below it. When `deadline` passes before the search ends, the
+/// The first process other than this one that uses one of `directories` or anything below it. When `deadline` passes before the search ends, the
 /// result is an error.
 ///
 /// # Errors
 /// The deadline passed, or `/proc` cannot be read.
-pub fn find_holder(directory: &Path, deadline: Duration) -> std::io::Result<Option<Holder>> {
-    find(directory, all_processes()?, deadline, Access::Any, |_| true)
+pub fn find_holder(directories: &[PathBuf], deadline: Duration) -> std::io::Result<Option<Holder>> {
+    find(directories, all_processes()?, deadline, Access::Any, |_| {
+        true
+    })
 }
 
 /// As [`find_holder`], but only these processes count.
@@ -139,22 +143,22 @@ pub fn find_holder(directory: &Path, deadline: Duration) -> std::io::Result<Opti
 /// # Errors
 /// The same.
 pub fn find_holder_among(
-    directory: &Path,
+    directories: &[PathBuf],
     processes: &[i32],
     deadline: Duration,
 ) -> std::io::Result<Option<Holder>> {
     let processes = processes.iter().map(|id| id.cast_unsigned()).collect();
-    find(directory, processes, deadline, Access::Any, |_| true)
+    find(directories, processes, deadline, Access::Any, |_| true)
 }
 
-/// The first application outside the cgroup `ours` that has files in `directory` open for writing, and whose control group's first process
+/// The first application outside the cgroup `ours` that has files in one of `directories` open for writing, and whose control group's first process
 /// uses the directory, too, and is not older than `age_max`. So no shell, no editor and no job of cron counts, and no backup or log
 /// shipper, which only read.
 ///
 /// # Errors
 /// As [`find_holder`].
 pub fn find_application(
-    directory: &Path,
+    directories: &[PathBuf],
     ours: &Path,
     age_max: Duration,
     deadline: Duration,
@@ -170,39 +174,55 @@ pub fn find_application(
         group.contains("/user.slice/")
     };
     let processes = all_processes()?;
-    find(directory, processes, deadline, Access::Writing, |holder| {
-        holder.is_of_unit
-            && !holder.only_stands
-            && is_young(holder)
-            && !is_ours(holder)
-            && !is_session(holder)
-    })
+    find(
+        directories,
+        processes,
+        deadline,
+        Access::Writing,
+        |holder| {
+            holder.is_of_unit
+                && !holder.only_stands
+                && is_young(holder)
+                && !is_ours(holder)
+                && !is_session(holder)
+        },
+    )
 }
 
-/// The first way past the cover on `directory`, whose descriptor `root` leads below the cover. It has no time limit. A holder that
-/// `is_exempt` does not count.
+/// The first way past a cover, with its directory. Each of `directories` has a descriptor that leads below its cover. There is no time
+/// limit. A holder that `is_exempt` does not count.
 ///
 /// # Errors
 /// The search is incomplete.
 pub fn find_bypass(
-    directory: &Path,
-    root: BorrowedFd<'_>,
+    directories: &[(&Path, BorrowedFd<'_>)],
     is_exempt: impl Fn(&Holder) -> bool,
-) -> io::Result<Option<Bypass>> {
-    let home = mount_of_own(root)?;
-    let search = Search::new(directory, Some(home))?;
-    if let Some(point) = volumes::bind_mount(&search.ours, home, &search.wanted) {
-        return Ok(Some(Bypass::BindMount(point)));
+) -> io::Result<Option<(PathBuf, Bypass)>> {
+    let mut search = Search::new()?;
+    for (directory, root) in directories {
+        let home = mount_of_own(*root)?;
+        let wanted = search.ours.place(directory, Some(home));
+        if let Some(point) = wanted
+            .as_ref()
+            .and_then(|wanted| volumes::bind_mount(&search.ours, home, wanted))
+        {
+            return Ok(Some((directory.to_path_buf(), Bypass::BindMount(point))));
+        }
+        search.add(directory, wanted)?;
     }
     let mut seen = HashSet::new();
     // A process may pass its files to a child and exit before its turn, so the list is read again.
     for _ in 0..LISTINGS {
         for process in all_processes()?.into_iter().filter(|id| seen.insert(*id)) {
-            match if_present(search.bypass_of(process))?.flatten() {
-                Some(Bypass::Process(holder) | Bypass::Volume(holder, _)) if is_exempt(&holder) => {
-                }
-                None => {}
-                found => return Ok(found),
+            let Some(usage) = if_present(search.usage_of(process, Access::Any))? else {
+                continue;
+            };
+            let mut found = search.targets.iter().filter_map(|target| {
+                Some((target.directory.clone(), search.bypass_of(&usage, target)?))
+            });
+            let counts = |(_, bypass): &(PathBuf, Bypass)| !matches!(bypass, Bypass::Process(holder) | Bypass::Volume(holder, _) if is_exempt(holder));
+            if let Some(found) = found.find(counts) {
+                return Ok(Some(found));
             }
         }
     }
@@ -220,27 +240,37 @@ fn all_processes() -> std::io::Result<Vec<u32>> {
 }
 
 fn find(
-    directory: &Path,
+    directories: &[PathBuf],
     processes: Vec<u32>,
     deadline: Duration,
     access: Access,
     is_wanted: impl Fn(&Holder) -> bool,
 ) -> std::io::Result<Option<Holder>> {
-    let begun = Instant::now();
-    let directory = match fs_mirror::copy::path_below_mirror(directory)
-        .map_or_else(|| directory.canonicalize(), Ok)
-    {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        directory => directory?,
-    };
-    let search = Search::new(&directory, None)?;
+    let (begun, mut search) = (Instant::now(), Search::new()?);
+    for directory in directories {
+        let real = match fs_mirror::copy::path_below_mirror(directory)
+            .map_or_else(|| directory.canonicalize(), Ok)
+        {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            real => real?,
+        };
+        search.add(directory, search.ours.place(&real, None))?;
+    }
+    if search.targets.is_empty() {
+        return Ok(None);
+    }
     for process in processes {
         if begun.elapsed() >= deadline {
             return Err(std::io::ErrorKind::TimedOut.into());
         }
-        let found = if_present(search.use_by(process, access))?.flatten();
-        let holder = found.map(|found| search.describe(process, found));
-        if let Some(holder) = holder.filter(&is_wanted) {
+        let Some(usage) = if_present(search.usage_of(process, access))? else {
+            continue;
+        };
+        let mut holders = search
+            .targets
+            .iter()
+            .filter_map(|target| search.holder_of(&usage, target));
+        if let Some(holder) = holders.find(&is_wanted) {
             return Ok(Some(holder));
         }
     }
@@ -262,76 +292,115 @@ enum HolderUse {
     HasOpen,
 }
 
+/// A directory whose users are searched.
+struct Target {
+    directory: PathBuf,
+    place: FileSystemPlace,
+}
+
+/// What a process uses. It is read once for all directories.
+#[derive(Default)]
+struct Usage {
+    process: u32,
+    /// `None` in our namespace.
+    mounts: Option<Mounts>,
+    open: Vec<FileSystemPlace>,
+    /// The lines of its `maps` that are shared and writable.
+    mappings: String,
+    /// Its working and root directories, if they may be in a target.
+    standing: Vec<FileSystemPlace>,
+}
+
 struct Search {
-    wanted: FileSystemPlace,
+    targets: Vec<Target>,
     ours: Mounts,
     our_namespace: PathBuf,
 }
 
 impl Search {
-    /// `mount` is as in [`Mounts::place`].
-    fn new(directory: &Path, mount: Option<u64>) -> io::Result<Search> {
-        let ours = Mounts::of("self")?;
-        let wanted = ours.place(directory, mount);
+    fn new() -> io::Result<Search> {
         Ok(Search {
-            wanted: wanted
-                .ok_or_else(|| io::Error::other("its mount is not in /proc/self/mountinfo"))?,
-            ours,
+            targets: Vec::new(),
+            ours: Mounts::of("self")?,
             our_namespace: fs::read_link("/proc/self/ns/mnt")?,
         })
     }
 
-    /// `None` for a process in our namespace.
-    fn mounts_of(&self, process: u32) -> io::Result<Option<Mounts>> {
+    fn add(&mut self, directory: &Path, place: Option<FileSystemPlace>) -> io::Result<()> {
+        let directory = directory.to_owned();
+        let place = place.ok_or_else(|| {
+            io::Error::other(format!(
+                "the mount of {} is not in /proc/self/mountinfo",
+                directory.display()
+            ))
+        })?;
+        self.targets.push(Target { directory, place });
+        Ok(())
+    }
+
+    fn usage_of(&self, process: u32, access: Access) -> io::Result<Usage> {
         let is_other = fs::read_link(format!("/proc/{process}/ns/mnt"))? != self.our_namespace;
-        is_other
-            .then(|| Mounts::of(&process.to_string()))
-            .transpose()
-    }
-
-    fn bypass_of(&self, process: u32) -> io::Result<Option<Bypass>> {
-        let theirs = self.mounts_of(process)?;
-        if let Some(found) = self.use_with(process, theirs.as_ref(), Access::Any)? {
-            return Ok(Some(Bypass::Process(self.describe(process, found))));
+        let mut usage = Usage {
+            process,
+            mounts: is_other
+                .then(|| Mounts::of(&process.to_string()))
+                .transpose()?,
+            ..Usage::default()
+        };
+        if !is_child_without_own_program(process) {
+            let mounts = usage.mounts.as_ref().unwrap_or(&self.ours);
+            usage.open = open_places(process, mounts, access)?;
+            let mappings = fs::read(format!("/proc/{process}/maps"))?;
+            let mappings = String::from_utf8_lossy(&mappings);
+            let is_written =
+                |line: &&str| open_files::mappings(line).any(|mapping| mapping.is_written);
+            usage.mappings = Vec::from_iter(mappings.lines().filter(is_written)).join("\n");
+            usage.standing = standing_places(process, mounts, &self.targets)?;
         }
-        let volume = theirs.and_then(|theirs| volumes::volume(&theirs, &self.ours, &self.wanted));
-        Ok(volume.map(|path| Bypass::Volume(self.describe(process, HolderUse::HasOpen), path)))
+        Ok(usage)
     }
 
-    fn use_by(&self, process: u32, access: Access) -> io::Result<Option<HolderUse>> {
-        self.use_with(process, self.mounts_of(process)?.as_ref(), access)
-    }
-
-    fn use_with(
-        &self,
-        process: u32,
-        theirs: Option<&Mounts>,
-        access: Access,
-    ) -> io::Result<Option<HolderUse>> {
-        if is_child_without_own_program(process) {
-            return Ok(None);
+    fn use_of(&self, usage: &Usage, target: &Target) -> Option<HolderUse> {
+        let mounts = usage.mounts.as_ref().unwrap_or(&self.ours);
+        let is_inside = |place| target.place.holds(place);
+        if usage.open.iter().any(is_inside) || is_mapped(&usage.mappings, mounts, &target.place) {
+            return Some(HolderUse::HasOpen);
         }
-        let (name, mounts) = (process.to_string(), theirs.unwrap_or(&self.ours));
-        if has_open(&name, mounts, &self.wanted, access)?
-            || has_mapped(&name, mounts, &self.wanted)?
-        {
-            return Ok(Some(HolderUse::HasOpen));
-        }
-        Ok(stands_in(&name, mounts, &self.wanted)?.then_some(HolderUse::Stands))
+        usage
+            .standing
+            .iter()
+            .any(is_inside)
+            .then_some(HolderUse::Stands)
     }
 
-    fn describe(&self, process: u32, found: HolderUse) -> Holder {
+    fn holder_of(&self, usage: &Usage, target: &Target) -> Option<Holder> {
+        Some(self.describe(usage.process, target, self.use_of(usage, target)?))
+    }
+
+    fn bypass_of(&self, usage: &Usage, target: &Target) -> Option<Bypass> {
+        if let Some(holder) = self.holder_of(usage, target) {
+            return Some(Bypass::Process(holder));
+        }
+        let path = volumes::volume(usage.mounts.as_ref()?, &self.ours, &target.place)?;
+        Some(Bypass::Volume(
+            self.describe(usage.process, target, HolderUse::HasOpen),
+            path,
+        ))
+    }
+
+    fn describe(&self, process: u32, target: &Target, found: HolderUse) -> Holder {
         let name = about(process, "comm").unwrap_or_default();
         let unit = about(process, "cgroup").as_deref().and_then(unit_of);
         let first = first_of_group(process);
         Holder {
             process,
             name: name.trim().to_owned(),
+            directory: target.directory.clone(),
             only_stands: found == HolderUse::Stands,
             unit,
             is_of_unit: self
-                .use_by(first, Access::Any)
-                .is_ok_and(|found| found.is_some()),
+                .usage_of(first, Access::Any)
+                .is_ok_and(|usage| self.use_of(&usage, target).is_some()),
             first,
         }
     }
@@ -382,49 +451,41 @@ pub fn about(process: u32, file: &str) -> Option<String> {
     fs::read_to_string(format!("/proc/{process}/{file}")).ok()
 }
 
-fn stands_in(process: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> io::Result<bool> {
+fn standing_places(
+    process: u32,
+    mounts: &Mounts,
+    targets: &[Target],
+) -> io::Result<Vec<FileSystemPlace>> {
+    let mut places = Vec::new();
     for link in ["cwd", "root"] {
         let link = format!("/proc/{process}/{link}");
         // Only a likely directory is opened, because another one may be on a network share that hangs.
-        let Some(target) = target_of(&link)?.filter(|it| mounts.may_lead_to(it, wanted)) else {
+        let is_likely = |path: &PathBuf| {
+            targets
+                .iter()
+                .any(|target| mounts.may_lead_to(path, &target.place))
+        };
+        let Some(path) = target_of(&link)?.filter(is_likely) else {
             continue;
         };
         // The path does not show whether the process is above or below the cover.
         let opened = rustix::fs::open(link, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-        let place = mounts.place(&target, Some(mount_of_own(opened.as_fd())?));
-        if place.is_some_and(|place| wanted.holds(&place)) {
-            return Ok(true);
-        }
+        places.extend(mounts.place(&path, Some(mount_of_own(opened.as_fd())?)));
     }
-    Ok(false)
+    Ok(places)
 }
 
-fn has_open(
-    process: &str,
-    mounts: &Mounts,
-    wanted: &FileSystemPlace,
-    access: Access,
-) -> io::Result<bool> {
-    for descriptor in open_files::descriptors(process.parse().map_err(io::Error::other)?)? {
+fn open_places(process: u32, mounts: &Mounts, access: Access) -> io::Result<Vec<FileSystemPlace>> {
+    let mut places = Vec::new();
+    for descriptor in open_files::descriptors(process)? {
         if descriptor.target.is_absolute()
             && let Some(opening) = descriptor.opening()?
             && (access == Access::Any || opening.is_writable)
-            && let Some(place) = mounts.place(&descriptor.target, Some(opening.mount))
-            && wanted.holds(&place)
         {
-            return Ok(true);
+            places.extend(mounts.place(&descriptor.target, Some(opening.mount)));
         }
     }
-    Ok(false)
-}
-
-fn has_mapped(process: &str, mounts: &Mounts, wanted: &FileSystemPlace) -> io::Result<bool> {
-    let mappings = fs::read(format!("/proc/{process}/maps"))?;
-    Ok(is_mapped(
-        &String::from_utf8_lossy(&mappings),
-        mounts,
-        wanted,
-    ))
+    Ok(places)
 }
 
 /// True when the process can write to the file through a shared mapping, which works even after its descriptor was closed.

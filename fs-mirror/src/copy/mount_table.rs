@@ -50,6 +50,18 @@ pub(crate) fn is_mirror(directory: &Path) -> bool {
     topmost(directory).is_some_and(|mount| is_ours(&mount))
 }
 
+/// All directories for which [`is_mirror`] holds.
+pub(crate) fn mirrors() -> BTreeSet<PathBuf> {
+    let mut points = BTreeSet::new();
+    for mount in mounts() {
+        match is_ours(&mount) {
+            true => points.insert(mount.point),
+            false => points.remove(&mount.point),
+        };
+    }
+    points
+}
+
 /// True when a file system other than our mirrors is mounted on `directory` (canonical), even below a mirror.
 pub(crate) fn is_foreign_mount(directory: &Path) -> bool {
     mounts().any(|mount| mount.point == directory && !is_ours(&mount))

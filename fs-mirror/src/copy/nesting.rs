@@ -62,12 +62,15 @@ pub(super) fn mount_point(run_dir: &Path, directory: &Path) -> PathBuf {
 
 /// If one of our mounts is above `directory`, its real path. Resolves no name below that mount, which may wait for this process.
 pub fn path_below_mirror(directory: &Path) -> Option<PathBuf> {
-    let parents = Vec::from_iter(directory.ancestors().skip(1));
+    let (parents, mirrors) = (
+        Vec::from_iter(directory.ancestors().skip(1)),
+        mount_table::mirrors(),
+    );
     parents.iter().rev().find_map(|parent| {
         let real = parent
             .canonicalize()
             .ok()
-            .filter(|it| mount_table::is_mirror(it))?;
+            .filter(|path| mirrors.contains(path))?;
         Some(real.join(directory.strip_prefix(parent).ok()?))
     })
 }

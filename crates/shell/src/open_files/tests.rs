@@ -41,7 +41,13 @@ fn who_uses_the_directory_is_named() {
     // This process has the directory open itself, as the daemon does.
     let _ours = fs::File::open(&directory).unwrap();
     let _stranger = process(&beside, "exec 3>file");
-    let found = || find_holder(&directory, LONG).unwrap();
+    let directories = [
+        place.path().join("absent"),
+        place.path().join("idle"),
+        directory.clone(),
+    ];
+    fs::create_dir(&directories[1]).unwrap();
+    let found = || find_holder(&directories, LONG).unwrap();
     assert_eq!(found(), None);
     let table = [
         (directory.join("deep"), "true", true),
@@ -57,10 +63,11 @@ fn who_uses_the_directory_is_named() {
             expected,
             "{script}"
         );
+        assert_eq!(named.directory, directory);
         drop(holder);
         assert_eq!(found(), None, "{script}");
     }
-    let late = find_holder(&directory, Duration::ZERO).unwrap_err();
+    let late = find_holder(&directories, Duration::ZERO).unwrap_err();
     assert_eq!(late.kind(), std::io::ErrorKind::TimedOut);
 }
 
@@ -73,12 +80,18 @@ fn regression_the_search_looks_below_the_cover() {
     let directory = place.path().join("app");
     fs::create_dir(&directory).unwrap();
     let root = fs::File::open(&directory).unwrap();
+    let idle = tempfile::tempdir().unwrap();
+    let idle_root = fs::File::open(idle.path()).unwrap();
+    let directories = [(idle.path(), idle_root.as_fd()), (&directory, root.as_fd())];
     for (script, is_holder) in [("cd app", true), ("exec 3>app/f", true), ("true", false)] {
         let early = process(place.path(), script);
         fs_mirror::mount::cover(&directory).unwrap();
-        let found = find_bypass(&directory, root.as_fd(), |_| false);
+        let found = find_bypass(&directories, |_| false);
         fs_mirror::mount::uncover(&directory).unwrap();
-        let is_early = |it| matches!(it, Bypass::Process(it) if it.process == early.0.id());
+        let is_early = |(path, bypass)| {
+            path == directory
+                && matches!(bypass, Bypass::Process(holder) if holder.process == early.0.id())
+        };
         assert_eq!(
             found.unwrap().map(is_early),
             is_holder.then_some(true),
@@ -104,7 +117,13 @@ fn regression_who_only_reads_is_no_application() {
             service.0.id().to_string(),
         )
         .unwrap();
-        let found = find_application(&directory, Path::new("/none"), age_max, LONG).unwrap();
+        let found = find_application(
+            std::slice::from_ref(&directory),
+            Path::new("/none"),
+            age_max,
+            LONG,
+        )
+        .unwrap();
         found.map(|found| found.process == service.0.id())
     };
     let table = [
@@ -149,15 +168,15 @@ fn regression_our_own_child_is_no_stranger() {
         .stdin(Stdio::piped())
         .stdout(Stdio::null());
     let mut child = Process(command.spawn().unwrap());
-    assert_eq!(find_holder(place.path(), LONG).unwrap(), None);
+    assert_eq!(find_holder(&[place.path().into()], LONG).unwrap(), None);
     assert!(child.0.try_wait().unwrap().is_none());
     drop(child.0.stdin.take());
     while child.0.try_wait().unwrap().is_none() {
-        assert_eq!(find_holder(place.path(), LONG).unwrap(), None);
+        assert_eq!(find_holder(&[place.path().into()], LONG).unwrap(), None);
     }
     drop(child);
     let _stranger = process(place.path(), "true");
-    assert!(find_holder(place.path(), LONG).unwrap().is_some());
+    assert!(find_holder(&[place.path().into()], LONG).unwrap().is_some());
 }
 
 /// Goal: the search finds a container that has a part of the directory at another path, and ignores another mount on the same path.

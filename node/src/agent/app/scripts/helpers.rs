@@ -97,16 +97,10 @@ impl Application {
                 .map(Cgroup::members)
                 .collect::<Result<Vec<_>, _>>()?
                 .concat();
-            for directory in &directories {
-                if let Some(holder) = find_holder_among(directory, &members, HOLD_DEADLINE)? {
-                    return Ok(Some(format!(
-                        "{} uses {}",
-                        holder.name,
-                        directory.display()
-                    )));
-                }
-            }
-            anyhow::Ok(None)
+            let holder = find_holder_among(&directories, &members, HOLD_DEADLINE)?;
+            anyhow::Ok(
+                holder.map(|holder| format!("{} uses {}", holder.name, holder.directory.display())),
+            )
         });
         match timeout(HOLD_DEADLINE, search).await {
             Ok(Ok(None)) => {}

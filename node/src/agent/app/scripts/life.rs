@@ -192,9 +192,7 @@ impl Elsewhere {
         let (module, age_max) = (self.module.clone(), self.since.elapsed() + ROUNDING);
         let search = tokio::task::spawn_blocking(move || {
             let ours = module.path().parent()?;
-            directories
-                .iter()
-                .find_map(|each| find_application(each, ours, age_max, SEARCH_DEADLINE).ok()?)
+            find_application(&directories, ours, age_max, SEARCH_DEADLINE).ok()?
         });
         // A disk that hangs must not keep the application from being started again.
         let found = tokio::time::timeout(SEARCH_DEADLINE, search).await;

@@ -75,15 +75,14 @@ impl BypassSearch {
 }
 
 pub(super) fn search(copies: &CopyGroup) -> Outcome {
-    for copy in copies.copies() {
-        let directory = copy.directory();
-        if let Some(bypass) = find_bypass(directory, copy.root(), |_| false)
-            .with_context(|| format!("search /proc for {}", directory.display()))?
-        {
-            return Ok(Some(message(&bypass, directory)));
-        }
-    }
-    Ok(None)
+    let directories = Vec::from_iter(
+        copies
+            .copies()
+            .iter()
+            .map(|copy| (copy.directory(), copy.root())),
+    );
+    let found = find_bypass(&directories, |_| false).context("search /proc")?;
+    Ok(found.map(|(directory, bypass)| message(&bypass, &directory)))
 }
 
 pub(super) fn message(bypass: &Bypass, directory: &Path) -> String {

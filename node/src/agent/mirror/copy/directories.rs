@@ -175,7 +175,8 @@ impl Directories {
     async fn cover_and_search(&mut self, installed: &Installed, needs_helpers: bool) -> Clearance {
         if !self.cover.is_on() {
             // A database that runs without the module could not shut down cleanly below a cover.
-            if let Occupancy::By(holder, directory) = holder_of(installed.directories()).await {
+            if let Occupancy::By(holder) = holder_of(installed.directories()).await {
+                let directory = holder.directory.clone();
                 return Clearance::Refused(bypass::message(&Bypass::Process(holder), &directory));
             }
             // Helpers may use the directories until the mount, which asks for another check.

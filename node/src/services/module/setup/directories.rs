@@ -541,12 +541,9 @@ pub(crate) async fn here(
                 }
                 found => found?,
             };
-            Ok(find_bypass(
-                &directory,
-                std::fs::File::open(&directory)?.as_fd(),
-                is_of_module,
-            )?
-            .map(|it| (path, it)))
+            let root = std::fs::File::open(&directory)?;
+            let found = find_bypass(&[(&directory, root.as_fd())], is_of_module)?;
+            Ok(found.map(|(_, bypass)| (path, bypass)))
         };
         directories
             .into_iter()
