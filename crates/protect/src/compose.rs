@@ -70,10 +70,10 @@ impl Stack {
 
     /// Lists its containers on this server, and makes them known to fencing.
     fn track(&self, root: &Path) -> Result<Vec<Container>> {
-        let mut all = Vec::new();
-        for project in &self.settings.projects {
-            all.extend(self.client().containers(Some(project))?);
-        }
+        let projects = &self.settings.projects;
+        // One list of all containers is faster than one for each project.
+        let only = projects.first().filter(|_| projects.len() == 1);
+        let mut all = self.client().containers(only.map(String::as_str))?;
         all.retain(|it| self.owns(it));
         self.guard(root)
             .set_members(self.settings.engine, all.iter().map(Container::id))?;

@@ -84,8 +84,10 @@ impl Drop for MountWatch {
 impl MountState {
     fn run(&self, mounts: &OwnedFd, directory: PathBuf, connection: u32, on_lost: OnLost) {
         while !self.is_over.load(Ordering::Acquire) {
-            if (is_lost_below_overlay(&directory, connection)
-                || self.nested.lock().iter().any(|point| lacks_mirror(point)))
+            // The first test spares the reading of the mount table; the second one covers an unmount that has begun meanwhile.
+            if !self.is_leaving.load(Ordering::Acquire)
+                && (is_lost_below_overlay(&directory, connection)
+                    || self.nested.lock().iter().any(|point| lacks_mirror(point)))
                 && !self.is_leaving.load(Ordering::Acquire)
             {
                 tracing::error!(directory = %directory.display(), "another process unmounted the mirror from the directory, or mounted something over it");

@@ -35,6 +35,8 @@ pub(super) struct Start<'a> {
     root: &'a Path,
     occasion: Occasion,
     record: Record,
+    /// The ID of the image to which this start has last given each name.
+    tags: BTreeMap<String, String>,
     log: Vec<String>,
 }
 
@@ -51,6 +53,7 @@ impl<'a> Start<'a> {
             root,
             occasion,
             record: recorded.unwrap_or_default(),
+            tags: BTreeMap::new(),
             log: Vec::new(),
         };
         let (containers, me) = (start.list()?, writer(root, &stack.module));
@@ -141,6 +144,7 @@ impl<'a> Start<'a> {
                 ))
             }));
             tags.into_iter()
+                .filter(|(name, id)| self.tags.get(*name) != Some(id))
                 .try_for_each(|(name, id)| client.run(&["tag", &reference(id), name]).map(drop))?;
         }
         Ok(())
@@ -224,8 +228,9 @@ impl<'a> Start<'a> {
             let _ = std::fs::create_dir_all(directory);
         }
         let (image, by_id) = (&entry.image, reference(&entry.image.id));
-        if image.has_tag() {
+        if image.has_tag() && self.tags.get(&image.name) != Some(&image.id) {
             self.client.run(&["tag", &by_id, &image.name])?;
+            self.tags.insert(image.name.clone(), image.id.clone());
         }
         let id = entry.definition.create(
             self.client,

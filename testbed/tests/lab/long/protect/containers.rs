@@ -1,5 +1,6 @@
 //! `skcli protect --compose`, with Docker and Podman.
 
+mod cost;
 mod images;
 mod processors;
 mod settings;
