@@ -70,10 +70,15 @@ impl Stack {
 
     /// Lists its containers on this server, and makes them known to fencing.
     fn track(&self, root: &Path) -> Result<Vec<Container>> {
-        let projects = &self.settings.projects;
-        // One list of all containers is faster than one for each project.
-        let only = projects.first().filter(|_| projects.len() == 1);
-        let mut all = self.client().containers(only.map(String::as_str))?;
+        let (client, projects) = (self.client(), &self.settings.projects);
+        // One list for several projects is faster, but a damaged container of another project makes it fail.
+        let together = (projects.len() > 1).then(|| client.containers(None));
+        let mut all = together.and_then(Result::ok).unwrap_or_default();
+        if all.is_empty() {
+            for project in projects {
+                all.extend(client.containers(Some(project))?);
+            }
+        }
         all.retain(|it| self.owns(it));
         self.guard(root)
             .set_members(self.settings.engine, all.iter().map(Container::id))?;

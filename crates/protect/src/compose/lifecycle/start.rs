@@ -35,7 +35,7 @@ pub(super) struct Start<'a> {
     root: &'a Path,
     occasion: Occasion,
     record: Record,
-    /// The ID of the image to which this start has last given each name.
+    /// The names that this start has given to the image of its latest container, each with the ID of that.
     tags: BTreeMap<String, String>,
     log: Vec<String>,
 }
@@ -144,7 +144,6 @@ impl<'a> Start<'a> {
                 ))
             }));
             tags.into_iter()
-                .filter(|(name, id)| self.tags.get(*name) != Some(id))
                 .try_for_each(|(name, id)| client.run(&["tag", &reference(id), name]).map(drop))?;
         }
         Ok(())
@@ -230,6 +229,8 @@ impl<'a> Start<'a> {
         let (image, by_id) = (&entry.image, reference(&entry.image.id));
         if image.has_tag() && self.tags.get(&image.name) != Some(&image.id) {
             self.client.run(&["tag", &by_id, &image.name])?;
+            // Two names may be the same tag, as `app` and `app:latest` are.
+            self.tags.retain(|_, id| *id == image.id);
             self.tags.insert(image.name.clone(), image.id.clone());
         }
         let id = entry.definition.create(
