@@ -108,7 +108,11 @@ pub(super) struct History {
     /// That count when it was last stable.
     stable_restarts: u64,
     reload: u64,
-    /// Whether an adopted process has outlasted that start.
+    /// Whether that start has lasted for [`SERVING_MIN`].
+    has_served: bool,
+    /// Since when it has had processes at each look. A reload gives one to a script for a moment.
+    occupied_since: Option<Duration>,
+    /// Whether its processes have outlasted that start, even if they are adopted.
     had_daemon: bool,
     ports: Holders,
     /// Since when it has not been as expected.
@@ -226,7 +230,7 @@ impl History {
             }
             // An administrator may have used a command of the application.
             State::Ended => {
-                expected.has_ended |= !seen.is_cyclic;
+                expected.has_ended |= self.has_served && !seen.is_cyclic;
                 return (Some(Problem::Ended), false);
             }
             State::Stopped | State::Interrupted if expected.has_ended => {
@@ -297,7 +301,7 @@ impl History {
         let has_crashed = std::mem::replace(&mut self.restarts, seen.restarts) < seen.restarts;
         let is_new = before != seen.invocation || has_crashed;
         if is_new {
-            (self.started_at, self.had_daemon) = (now, false);
+            (self.started_at, self.occupied_since, self.had_daemon) = (now, None, false);
         }
         self.stable_restarts = self.stable_restarts.min(seen.restarts);
         if is_new && !before.is_empty() && !has_crashed {
@@ -313,20 +317,27 @@ impl History {
         }
         self.ports.clone_from(&seen.ports);
         let age = now - self.started_at;
-        expected.has_ended &= age < SERVING_MIN;
+        self.has_served = age >= SERVING_MIN;
+        expected.has_ended &= !self.has_served;
         // A port that opens later may belong to one call or transfer.
         if age < GRACE {
             let fixed = seen.ports.range(..RANDOM_PORTS);
             expected.ports.extend(fixed.map(|(port, _)| port));
         } else {
-            match seen.is_adoptive {
-                true => self.had_daemon = true,
-                false => {
-                    expected.is_daemon |=
-                        !seen.is_vacant && (seen.is_meant_to_stay || age >= JOB_MAX)
-                }
-            }
             self.stable_restarts = seen.restarts;
+        }
+        self.occupied_since = (!seen.is_vacant).then(|| self.occupied_since.unwrap_or(now));
+        let lifetime_min = if seen.is_meant_to_stay {
+            GRACE
+        } else {
+            JOB_MAX
+        };
+        if self
+            .occupied_since
+            .is_some_and(|since| now - since >= lifetime_min)
+        {
+            self.had_daemon = true;
+            expected.is_daemon |= !seen.is_adoptive;
         }
     }
 
@@ -337,7 +348,7 @@ impl History {
         let is_due = self.repairs == 0 || now - self.repaired_at >= pause.min(REPAIR_PAUSE_MAX);
         if is_due {
             (self.repairs, self.repaired_at) = (self.repairs + 1, now);
-            (self.may_be_stopped, self.state) = (false, State::Changing);
+            (self.may_be_stopped, self.has_served, self.state) = (false, false, State::Changing);
             self.invocation.clear();
         }
         is_due

@@ -71,13 +71,14 @@ follow() {
 }
 
 # Signal 37 halts systemd. It is repeated, because the first process ignores it early in the boot.
-# A systemd that has not run at all for 30 s is hung, and would only delay the restart.
+# A systemd that has not run at all for 30 s is hung, and would only delay the restart. Its successor, systemd-shutdown, sleeps while the last
+# processes end.
 shut_down() {
     tenths=0
     while [ -n "${MAINPID:-}" ] && children=$(cat "/proc/$MAINPID/task/$MAINPID/children" 2>/dev/null); do
         # shellcheck disable=SC2086 # a list of numbers
         [ $((tenths % 10)) != 0 ] || kill -37 $children 2>/dev/null || true
-        if [ $((tenths % 300)) = 0 ]; then
+        if [ $((tenths % 300)) = 0 ] && grep -qsx systemd "/proc/${children%% *}/comm"; then
             earlier=${switches:-} switches=$(grep -s ctxt_switches "/proc/${children%% *}/status") || true
             [ -z "$switches" ] || [ "$switches" != "$earlier" ] || return 0
         fi

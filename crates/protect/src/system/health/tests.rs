@@ -241,14 +241,19 @@ fn regression_a_script_that_has_lost_its_daemon_is_reported() {
     let mut watch = Watch::new();
     watch.at(0, [("worker", active("a", &[]))]);
     assert_eq!(watch.at(10, [("worker", empty("a"))]), "");
-    watch.at(60, [("worker", active("a", &[]))]);
-    assert_eq!(watch.at(70, [("worker", empty("a"))]), "worker Ended");
-    assert_eq!(watch.at(80, [("worker", empty("b"))]), "worker Ended");
+    // A reload runs a process for a moment.
+    watch.at(70, [("worker", active("a", &[]))]);
+    assert_eq!(watch.at(80, [("worker", empty("a"))]), "");
+    for second in [90, 150] {
+        watch.at(second, [("worker", active("a", &[]))]);
+    }
+    assert_eq!(watch.at(160, [("worker", empty("a"))]), "worker Ended");
+    assert_eq!(watch.at(170, [("worker", empty("b"))]), "worker Ended");
     // A failover keeps only the record.
     watch.histories.clear();
-    assert_eq!(watch.at(90, [("worker", active("c", &[]))]), "");
-    assert_eq!(watch.at(100, [("worker", empty("c"))]), "worker Ended");
-    assert_eq!(watch.at(110, [("worker", state(State::Stopped))]), "");
+    assert_eq!(watch.at(180, [("worker", active("c", &[]))]), "");
+    assert_eq!(watch.at(190, [("worker", empty("c"))]), "worker Ended");
+    assert_eq!(watch.at(200, [("worker", state(State::Stopped))]), "");
 }
 
 #[test]
@@ -429,4 +434,16 @@ fn regression_what_may_be_a_job_is_not_repeated() {
     let restarts =
         (70..2000).filter(|second| watch.at(*second, [("import", brief())]).contains("restart"));
     assert_eq!(restarts.count(), 5);
+}
+
+#[test]
+fn regression_a_false_start_does_not_keep_a_server_down_after_the_next_failover() {
+    let mut watch = Watch::new();
+    watch.web(0, state(State::Stopped));
+    assert_eq!(watch.web(10, state(State::Ended)), "web Ended");
+    watch.histories.clear();
+    assert_eq!(
+        watch.web(20, state(State::Stopped)),
+        "web Starting, restart web"
+    );
 }
