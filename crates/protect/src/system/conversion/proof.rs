@@ -19,6 +19,8 @@ use crate::system::services::{self, Services};
 const PROOF_DEADLINE: Duration = Duration::from_secs(180);
 /// A unit that has kept failing for this long has been restarted three times.
 const FAILURE_MAX: Duration = Duration::from_secs(45);
+/// Each restart hides a failure for a moment. Only this long without one is a recovery.
+const RECOVERY_MIN: Duration = Duration::from_secs(15);
 /// A service that crashes soon after its start must not pass the proof.
 const STABLE_MIN: Duration = Duration::from_secs(5);
 
@@ -35,7 +37,7 @@ impl ProveSystem {
         else {
             return Ok(());
         };
-        let (began, mut sound_at) = (Instant::now(), Instant::now());
+        let (began, mut failures) = (Instant::now(), Failures::default());
         let (mut starts, mut engines) = (Vec::new(), Engines::default());
         loop {
             let lack = |text: &str, has_failure| Finding {
@@ -63,10 +65,8 @@ impl ProveSystem {
                     continue;
                 }
             }
-            if !finding.has_failure {
-                sound_at = Instant::now();
-            }
-            if sound_at.elapsed() > FAILURE_MAX || began.elapsed() > PROOF_DEADLINE {
+            let is_hopeless = finding.has_failure && failures.add(began.elapsed()) > FAILURE_MAX;
+            if is_hopeless || began.elapsed() > PROOF_DEADLINE {
                 // The undo must not run them again.
                 conversion
                     .dependents
@@ -86,6 +86,20 @@ impl ProveSystem {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+}
+
+/// The times of the first and the last failure since a recovery.
+#[derive(Default)]
+struct Failures(Option<(Duration, Duration)>);
+
+impl Failures {
+    /// Returns how long the failures have lasted.
+    fn add(&mut self, now: Duration) -> Duration {
+        let recent = self.0.filter(|(_, last)| now - *last < RECOVERY_MIN);
+        let first = recent.map_or(now, |(first, _)| first);
+        self.0 = Some((first, now));
+        now - first
     }
 }
 
@@ -177,4 +191,11 @@ impl System {
         }
         Ok(finding)
     }
+}
+
+#[test]
+fn regression_a_restart_does_not_prolong_the_wait_for_a_failing_service() {
+    let mut failures = Failures::default();
+    let lengths = [2, 9, 23, 38, 40].map(|second| failures.add(Duration::from_secs(second)));
+    assert_eq!(lengths, [0, 7, 21, 0, 2].map(Duration::from_secs));
 }
