@@ -74,15 +74,15 @@ impl PrimaryGroup {
         self.primaries.len()
     }
 
-    /// Begins a session for every directory in turn, or for none.
-    ///
-    /// # Panics
-    /// There is not one link for each directory.
-    pub fn attach(&self, links: Vec<Link>, hello: &Hello) -> Result<(), AttachError> {
-        assert_eq!(links.len(), self.primaries.len());
-        for (directory, link) in links.into_iter().enumerate() {
-            self.primaries[directory]
-                .attach(link, hello_of(hello, directory))
+    /// Begins a session for every directory in turn, or for none. `next_link` is called once for each.
+    pub fn attach<E: From<AttachError>>(
+        &self,
+        mut next_link: impl FnMut() -> Result<Link, E>,
+        hello: &Hello,
+    ) -> Result<(), E> {
+        for (directory, primary) in self.primaries.iter().enumerate() {
+            next_link()
+                .and_then(|link| Ok(primary.attach(link, hello_of(hello, directory))?))
                 .inspect_err(|_| self.end_session())?;
         }
         Ok(())

@@ -98,7 +98,10 @@ fn a_session_that_lacks_a_directory_ends() {
     .unwrap();
     let (dialled, accepted): (Vec<_>, Vec<_>) = [links(), links()].into_iter().unzip();
     std::thread::scope(|scope| {
-        scope.spawn(|| primary.attach(dialled, &hello(1, 1)).unwrap_err());
+        let mut dialled = dialled.into_iter();
+        let next_link =
+            move || Ok::<_, crate::primary::replicator::AttachError>(dialled.next().unwrap());
+        scope.spawn(|| primary.attach(next_link, &hello(1, 1)).unwrap_err());
         for (mut link, is_taken) in accepted.into_iter().zip([true, false]) {
             let hello = link.read_hello(PATIENCE).unwrap();
             assert_eq!(secondary.accept(link, &hello, None).is_ok(), is_taken);

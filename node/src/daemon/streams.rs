@@ -11,7 +11,7 @@ use super::Daemon;
 use crate::agent::Request;
 use crate::listener::MirrorConnection;
 
-/// How long a primary that opened a stream may take to send its greeting. It opens those of all directories first, and greets in turn.
+/// How long a primary that opened a stream may take to send its greeting. It opens those of several directories ahead, and greets in turn.
 const GREETING_MAX: Duration = Duration::from_secs(10);
 
 impl Daemon {

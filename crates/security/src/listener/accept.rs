@@ -28,7 +28,7 @@ use crate::{ALPN_GRPC, ALPN_MIRROR, PeerIdentity};
 
 /// A handshake that takes longer is closed.
 pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(3);
-/// Handshakes under way. A primary opens one for each replicated directory at once, and a module has up to 64. Many more come
+/// Handshakes under way. A primary opens 16 at once for each module, and one for each directory when a LAN fails. Many more come
 /// from a broken or hostile machine, and are closed unread.
 pub(super) const HANDSHAKES: Limits = Limits {
     total: 512,

@@ -11,12 +11,13 @@ pub(crate) use peer_jobs::PeerJobs;
 use consensus::state::command::{AddSecondary, DropSecondary};
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use consensus::ProposeError;
 use consensus::state::{Command, Epoch, MirrorRecord, ModuleName, ServerId};
 use fs_mirror::primary::CHANGED_IN_SWITCHOVER;
 use fs_mirror::primary::replicator::LossCause;
 use fs_mirror::{Hello, PrimaryEvent, PrimaryGroup, Start};
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -35,6 +36,9 @@ use crate::core::replication::peer_sync::{
 use crate::core::replication::resync_progress::Reintegration;
 use crate::member::Member;
 use crate::shell::blocking::blocking;
+
+/// So many connections are opened ahead of their greetings. Each occupies a thread of the peer until then.
+const DIALS_MAX: usize = 16;
 
 /// The parts that one tenure's peer sync works with.
 pub(crate) struct PeerSync {
@@ -295,16 +299,25 @@ impl PeerSync {
     }
 
     async fn dial_and_greet(&self, peer: ServerId, hello: Hello) -> anyhow::Result<()> {
-        let directories = 0..self.primary.directory_count();
-        let dialled =
-            try_join_all(directories.map(|_| self.member.dial_mirror(peer, self.tuning.lan())));
-        let links = if hello.start == Start::Identical {
-            tokio::time::timeout_at(self.started + HANDOVER_DIAL_MAX, dialled).await??
+        let (member, lan) = (Arc::clone(&self.member), self.tuning.lan());
+        let dial = move |_| {
+            let member = Arc::clone(&member);
+            tokio::spawn(async move { member.dial_mirror(peer, lan).await })
+        };
+        let directories = stream::iter(0..self.primary.directory_count());
+        let mut links = directories.map(dial).buffered(DIALS_MAX);
+        let mut first = if hello.start == Start::Identical {
+            tokio::time::timeout_at(self.started + HANDOVER_DIAL_MAX, links.next()).await?
         } else {
-            dialled.await?
+            links.next().await
+        };
+        let runtime = tokio::runtime::Handle::current();
+        let next_link = move || {
+            let dialled = first.take().or_else(|| runtime.block_on(links.next()));
+            Ok(dialled.context("a directory has no connection")???)
         };
         let primary = Arc::clone(&self.primary);
-        Ok(blocking(move || primary.attach(links, &hello)).await?)
+        blocking(move || primary.attach(next_link, &hello)).await
     }
 
     async fn drop_peer(&self, record: &MirrorRecord, peer: ServerId) {
