@@ -55,10 +55,10 @@ impl Authority {
     pub(crate) fn new() -> Authority {
         let mut parameters = CertificateParams::new(Vec::new()).unwrap();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let ca_key = KeyPair::generate().unwrap();
+        let ca_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let root = parameters.self_signed(&ca_key).unwrap().der().clone();
         let issuer = Issuer::new(parameters, ca_key);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let leaf = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         let certificate = leaf.signed_by(&key, &issuer).unwrap().der().clone();
         Authority {

@@ -42,7 +42,7 @@ impl Authority {
         cluster_id: [u8; 16],
     ) -> Result<Authority, SecurityError> {
         let making = SecurityError::making;
-        let key = KeyPair::generate().map_err(making("create the authority's key"))?;
+        let key = crate::generate_key().map_err(making("create the authority's key"))?;
         let mut params = valid_for(AUTHORITY_VALID, SystemTime::now())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

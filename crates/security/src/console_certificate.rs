@@ -95,7 +95,7 @@ fn make_issuer(
     mut params: CertificateParams,
     name: String,
 ) -> Result<(), rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = crate::generate_key()?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params.distinguished_name.push(DnType::CommonName, name);
@@ -111,7 +111,7 @@ fn sign(
 ) -> Result<(), rcgen::Error> {
     let issuer =
         Issuer::from_ca_cert_pem(&kept.issuer_pem, KeyPair::from_pem(&kept.issuer_key_pem)?)?;
-    let key = KeyPair::generate()?;
+    let key = crate::generate_key()?;
     params.subject_alt_names = CertificateParams::new(names.clone())?.subject_alt_names;
     params
         .distinguished_name

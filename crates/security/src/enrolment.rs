@@ -22,7 +22,8 @@ impl Enrolment {
     /// # Errors
     /// `Certificate` when there are no random numbers.
     pub fn prepare() -> Result<Enrolment, SecurityError> {
-        let key = KeyPair::generate().map_err(SecurityError::making("create this server's key"))?;
+        let key =
+            crate::generate_key().map_err(SecurityError::making("create this server's key"))?;
         Enrolment::request(key)
     }
 

@@ -53,6 +53,11 @@ fn in_pairs(fingerprint: &[u8; 32]) -> String {
     fingerprint.map(|byte| format!("{byte:02X}")).join(":")
 }
 
+/// A fresh key for a certificate. The default of rcgen is P-384, for which ring has no fast code, and each call to a member has a handshake.
+fn generate_key() -> Result<rcgen::KeyPair, rcgen::Error> {
+    rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
 /// Fresh random bytes.
 fn random<const N: usize>() -> Result<[u8; N], SecurityError> {
     let mut bytes = [0; N];

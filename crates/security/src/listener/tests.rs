@@ -319,6 +319,24 @@ async fn mirror_stream_is_handed_over_with_blocking_sockets_at_both_ends() {
 }
 
 #[tokio::test]
+async fn regression_a_handshake_uses_only_curves_with_fast_code() {
+    let (founder, second) = pair();
+    let port = Port::of(&founder).await;
+    let (_socket, tls) = dialer(&second)
+        .dial_mirror(ServerId(1), &[port.address], 0)
+        .await
+        .unwrap();
+    let exchange = tls.negotiated_key_exchange_group().unwrap();
+    assert_eq!(exchange.name(), rustls::NamedGroup::X25519);
+    let chain = tls.peer_certificates().unwrap();
+    let key_bits = chain.iter().map(|der| {
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).unwrap();
+        certificate.public_key().parsed().unwrap().key_size()
+    });
+    assert_eq!(Vec::from_iter(key_bits), [256, 256]);
+}
+
+#[tokio::test]
 async fn first_address_that_answers_is_taken() {
     let (founder, second) = pair();
     let port = Port::of(&founder).await;
