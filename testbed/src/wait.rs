@@ -3,13 +3,9 @@
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// Time between two looks at a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// A look costs the daemon milliseconds. After this time of waiting the looks are rarer, and leave the processor to other labs.
-const EAGER_FOR: Duration = Duration::from_secs(3);
-const LATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Time between two looks at a state that must stay.
-const STAYS_INTERVAL: Duration = Duration::from_millis(50);
+/// The shortest and the longest time between two looks.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// A living daemon answers within this time, even on a busy machine.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(20);
@@ -34,6 +30,11 @@ fn last_text(last: &str) -> String {
     }
 }
 
+/// A look through `skcli` keeps several daemons busy. So the pause grows with its duration, and leaves the processor to other labs.
+fn pause_after(look_began: Instant) {
+    std::thread::sleep((3 * look_began.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX));
+}
+
 /// Looks until `look` answers with a value; its `Err` text describes the present state.
 ///
 /// # Errors
@@ -45,6 +46,7 @@ pub fn until<T>(
 ) -> Result<T, TimedOut> {
     let began = Instant::now();
     loop {
+        let look_began = Instant::now();
         match look() {
             Ok(value) => return Ok(value),
             Err(last) if began.elapsed() >= deadline => {
@@ -54,8 +56,7 @@ pub fn until<T>(
                     last,
                 });
             }
-            Err(_) if began.elapsed() < EAGER_FOR => std::thread::sleep(POLL_INTERVAL),
-            Err(_) => std::thread::sleep(LATE_POLL_INTERVAL),
+            Err(_) => pause_after(look_began),
         }
     }
 }
@@ -82,8 +83,9 @@ pub fn stays<T>(
 ) -> anyhow::Result<()> {
     let end = Instant::now() + duration;
     while Instant::now() < end {
+        let look_began = Instant::now();
         ask().ok().map_or(Ok(()), &verify)?;
-        std::thread::sleep(STAYS_INTERVAL);
+        pause_after(look_began);
     }
     verify(answer(what, ask)?)
 }
@@ -214,7 +216,7 @@ mod tests {
                 }
                 Ok(asked)
             };
-            stays("it", STAYS_INTERVAL * 4, ask, |answer| {
+            stays("it", PAUSE_MAX, ask, |answer| {
                 ensure!(answer < wrong_at, "answered {answer}");
                 Ok(())
             })
