@@ -22,12 +22,7 @@ pub type Trust = Arc<ClientConfig>;
     reason = "ring lacks post-quantum key exchange, but the other provider of rustls is a large C library"
 )]
 pub fn crypto_provider() -> Arc<CryptoProvider> {
-    use rustls::crypto::ring::{default_provider, kx_group};
-    Arc::new(CryptoProvider {
-        // The default prefers P-384, for which ring has no fast code.
-        kx_groups: vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1],
-        ..default_provider()
-    })
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// Trusts these authorities alone.

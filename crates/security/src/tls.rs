@@ -12,7 +12,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, NamedGroup, RootCertStore, ServerConfig};
 
 use super::authority::{self, Authority};
 use super::enrolment::{Enrolment, Signed, SigningRequest};
@@ -25,6 +25,16 @@ use super::{Identity, JoinToken, SecurityError, files, sha256};
 pub const ALPN_GRPC: &[u8] = b"h2";
 /// The stream of a mirror.
 pub const ALPN_MIRROR: &[u8] = b"sidekick-mirror/1";
+
+/// Members exchange keys only by X25519. A server of rustls would choose P-384 whenever a client allows it, which costs a further round
+/// trip and slow code for each call.
+fn member_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(http_client::crypto_provider());
+    provider
+        .kx_groups
+        .retain(|group| group.name() == NamedGroup::X25519);
+    Arc::new(provider)
+}
 
 /// The certificates and keys of this member, ready for use. The certificate may be replaced at any time: new connections show the new one,
 /// existing connections go on.
@@ -68,7 +78,7 @@ impl Security {
             .add(ca)
             .map_err(SecurityError::tls("trust the cluster's authority"))?;
         let roots = Arc::new(roots);
-        let provider = http_client::crypto_provider();
+        let provider = member_provider();
         let material = PemMaterial {
             ca_certificate_pem: &ca_certificate_pem,
             certificate_pem: &certificate_pem,
@@ -285,7 +295,7 @@ pub fn join_config(token: &JoinToken) -> Result<Arc<ClientConfig>, SecurityError
 pub(crate) fn stranger_config(
     token: Option<JoinToken>,
 ) -> Result<Arc<ClientConfig>, SecurityError> {
-    let provider = http_client::crypto_provider();
+    let provider = member_provider();
     let verifier = pinned::verifier(token, Arc::clone(&provider));
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
