@@ -18,7 +18,7 @@ macro_rules! scenarios {
                 5 s, limits [TAKEOVER], tests [full_load];
             heart_timeout: "as primary_power_cut, with a module whose <heart> asks for 0.5 s in a cluster of longer leases",
                 MirroredWithShortHeart => failover::heart_timeout,
-                15 s, limits [SHORT_TAKEOVER, SHORT_SERVED], tests [full_load];
+                15 s, limits [SHORT_TAKEOVER, SHORT_SERVED], tests [long];
             primary_daemon_killed: "SIGKILL to the primary's daemon while the application lives",
                 Mirrored => failover::primary_daemon_killed,
                 3 s, limits [TAKEOVER], tests [full_load];
@@ -33,16 +33,16 @@ macro_rules! scenarios {
                 15 s, limits [TAKEOVER], tests [full_load];
             primary_daemon_paused: "the primary's daemon is stopped for less than a lease: nothing moves",
                 Mirrored => failover::primary_daemon_paused,
-                15 s, limits [], tests [full_load];
+                15 s, limits [], tests [long];
             primary_daemon_frozen_briefly: "the primary's daemon is stopped for about as long as the leases: its role stays or moves, and has one owner",
                 Mirrored => failover::primary_daemon_frozen_briefly,
-                15 s, limits [BRIEF_GAP], tests [full_load];
+                15 s, limits [BRIEF_GAP], tests [long];
             pair_link_cut: "the link between the servers is cut while in sync, resyncing or switching over: the service continues",
                 Mirrored => links::pair_link_cut,
                 15 s, limits [], tests [full_load];
             flapping_link: "the link between the servers comes and goes for ten minutes (--minutes): no role moves, no memory leaks",
                 Mirrored => links::flapping_link,
-                15 s, limits [STALL_GAP], tests [short "--seconds 8"];
+                15 s, limits [STALL_GAP], tests [long_light "--seconds 8"];
             one_lan_lost: "one of two LANs is lost: the primary stays, both copies are in sync over the other",
                 Mirrored => links::one_lan_lost,
                 15 s, limits [STALL], tests [long_light];
@@ -63,7 +63,7 @@ macro_rules! scenarios {
                 15 s, limits [STALL], tests [full_load];
             witness_lost: "the witness loses power: nothing happens to the service",
                 Mirrored => survival::witness_lost,
-                15 s, limits [WITNESS_STALL], tests [short];
+                15 s, limits [WITNESS_STALL], tests [long_light];
             blackout: "everything loses power at once and returns in any order",
                 Mirrored => blackout::blackout,
                 15 s, limits [], tests [full_load];
@@ -114,10 +114,10 @@ macro_rules! scenarios {
                 15 s, limits [], tests [long];
             mount_inside: "a file system mounted inside the directory is refused, then named and used in both roles",
                 Formed => inner_mounts::mount_inside,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             forced_unmount: "the stop script runs `umount -f` on a bind mount of the directory; restart and switchover succeed",
                 Formed => inner_mounts::forced_unmount,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             reinstalled_at_once: "a module is uninstalled and installed again at once; the copy that was out of date leads only by force",
                 Formed => force::reinstalled_at_once,
                 15 s, limits [], tests [short];
@@ -132,22 +132,22 @@ macro_rules! scenarios {
                 15 s, limits [], tests [short];
             as_in_safekit: "the acceptance tests of SafeKit's administrators, with SafeKit's commands: starts, stops, a cable, a gateway",
                 Formed => as_in_safekit::as_in_safekit,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             start_words: "a path of <tocheck> is missing: the module waits for it; the application sees its virtual host name on both servers",
                 Formed => words::start_words,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             watch_words: "a module without a directory is filled in; it pins its neighbour, asks a health URL, and moves when a request to its directory hangs",
                 Formed => watch_words::watch_words,
                 15 s, limits [], tests [long];
             remedies: "a handler repairs a process of its own class, single services restart, a module follows the restart of another, a server reboots",
                 Formed => remedies::remedies,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             prestart_helpers: "what prestart leaves running outlives restarts and swaps, and comes back after fencing",
                 Formed => helpers::prestart_helpers,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             scripts_and_rules: "the rarer scripts, rules on built-in resources, the story of a move, the wrappers of a light module",
                 Formed => scripts::scripts_and_rules,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             last_primary: "defaultprim is lastprim, and the primary is stopped and started: it leads again",
                 Mirrored => homecoming::last_primary,
                 15 s, limits [], tests [long];
@@ -171,7 +171,7 @@ macro_rules! scenarios {
                 60 s, limits [], tests [long];
             virtual_machine: "the template vm: a machine that counts on its disk is moved, paused and loses its server",
                 FormedWith(Starter::Qemu) => |arena| machine::virtual_machine(arena, Starter::Qemu),
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             virtual_machine_from_vhdx: "the same with a disk from Hyper-V and emulated devices",
                 FormedWith(Starter::QemuFromVhdx) => |arena| machine::virtual_machine(arena, Starter::QemuFromVhdx),
                 15 s, limits [], tests [long];
@@ -183,7 +183,7 @@ macro_rules! scenarios {
                 15 s, limits [], tests [long_light];
             both_wait: "a failover rule forbids both servers to lead: the role does not go to and fro, and one leads afterwards",
                 Formed => checkers::both_wait,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             failover_off: "the primary of a module without failover is lost: nothing serves until it returns, or until an operator says so",
                 Mirrored => homecoming::failover_off,
                 15 s, limits [], tests [long_light];
@@ -192,7 +192,7 @@ macro_rules! scenarios {
                 15 s, limits [], tests [short];
             stopped_everywhere: "a module is stopped on both servers, then one of them is lost: the other one starts it alone",
                 Formed => application::stopped_everywhere,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             fence_address_stays: "a primary is cut off and cannot remove its addresses: they expire before the other server has them",
                 Mirrored => fencing::address_stays,
                 15 s, limits [TAKEOVER], tests [short];
@@ -213,7 +213,7 @@ macro_rules! scenarios {
                 15 s, limits [], tests [long];
             trees_git_build: "git clone, build and test of a real crate on the mount; both trees are equal after",
                 Mirrored => trees::git_build,
-                15 s, limits [], tests [full_load];
+                15 s, limits [], tests [long];
             trees_tar: "tar of a large tree on the mount; both trees are equal after",
                 MirroredUnderLightLoad => trees::tar,
                 15 s, limits [], tests [long];
@@ -228,7 +228,7 @@ macro_rules! scenarios {
                 15 s, limits [WITNESS_STALL], tests [long_light];
             server_replaced: "a server is lost with its disk: one command puts a new one in its place, while the module serves",
                 Mirrored => membership::server_replaced,
-                15 s, limits [STALL], tests [short];
+                15 s, limits [STALL], tests [long_light];
             removed_while_alone: "a primary that is cut off is removed, and the other server made primary: the first one stops when the links heal",
                 Formed => membership::removed_while_alone,
                 15 s, limits [], tests [short];
@@ -261,22 +261,22 @@ macro_rules! scenarios {
                 45 s, limits [], tests [long];
             server_moves: "a running server gets another address and another name, and the old ones again",
                 Formed => membership::server_moves,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             pair_waits_for_its_voter: "two servers without a witness: the only voter is lost, and the other server says so; a witness joins later",
                 Formed => membership::pair_waits_for_its_voter,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             pair_under_load: "two servers without a witness: each is lost in each role; the service returns by itself, nothing is lost",
                 Mirrored => membership::pair_under_load,
                 15 s, limits [STALL], tests [long];
             pair_starts_anew: "two servers without a witness: the only voter is lost permanently; the other server creates a new cluster from its copy",
                 Formed => membership::pair_starts_anew,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             seven_members: "five voters and two learners: a learner, the primary and two voters are lost; a voter leaves, and a learner takes its vote",
                 MirroredAmongSeven => membership::seven_members,
                 15 s, limits [TAKEOVER], tests [long_light];
             unfit_disks: "a voter's state directory is full, then read-only: it says so and loses no entry, and the cluster continues",
                 Formed => unfit_disks::unfit_disks,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             unfit_disk_of_secondary: "the secondary's state directory is full, then read-only, under load: it says so, and is in sync after the repair",
                 Mirrored => unfit_disks::unfit_disk_of_secondary,
                 15 s, limits [], tests [long];
@@ -285,13 +285,13 @@ macro_rules! scenarios {
                 15 s, limits [], tests [long];
             witness_by_token: "a daemon without --witness joins with the token of a witness, and stays one after a restart",
                 Formed => clusters::witness_by_token,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             witness_of_two_clusters: "one witness process is a member of two clusters at once",
                 Formed => clusters::witness_of_two_clusters,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             address_taken: "the virtual address is configured on the secondary, and taken by another machine: one owner, and a warning in the state",
                 Formed => addresses::address_taken,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             dry_runs: "every verb that changes something, with --dry-run: it shows the plan and the risk, and changes nothing",
                 Formed => dry_runs::dry_runs,
                 15 s, limits [], tests [long_light];
@@ -306,7 +306,7 @@ macro_rules! scenarios {
                 15 s, limits [farm::ANSWERED], tests [long];
             farm_server_power_cut_directed: "as farm_server_power_cut, with vmac_directed",
                 ThreeServers => |arena| farm::losses::power_cut(arena, Directed),
-                15 s, limits [farm::ANSWERED], tests [short];
+                15 s, limits [farm::ANSWERED], tests [long_light];
             farm_server_cut_off: "a server reaches the clients but no other server: it stops answering before its buckets move",
                 ThreeServers => |arena| farm::losses::cut_off(arena, Flooded),
                 15 s, limits [], tests [short];
@@ -324,7 +324,7 @@ macro_rules! scenarios {
                 15 s, limits [], tests [long];
             farm_server_joins_directed: "as farm_server_joins, with vmac_directed",
                 ThreeServers => |arena| farm::sharing::joins(arena, Directed),
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             farm_server_drained: "a server is drained under 400 connections, another one stopped: none breaks, none is refused",
                 ThreeServers => |arena| farm::sharing::drained(arena, Flooded),
                 15 s, limits [], tests [short];
@@ -375,13 +375,13 @@ macro_rules! scenarios {
                 15 s, limits [], tests [short];
             saved_tree_postgresql: "PostgreSQL starts from the saved losing tree of a split; the alert outlasts a blackout until it is accepted (needs PostgreSQL)",
                 FormedPair(Some(Router)) => pairs::saved_trees::postgresql,
-                15 s, limits [], tests [short "--app postgresql"];
+                15 s, limits [], tests [long_light "--app postgresql"];
             saved_tree_no_space: "a losing copy without writes raises no alert; one that does not fit stays untouched until the printed command is typed",
                 FormedPair(None) => pairs::saved_trees::no_space,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             switch_takeover: "a primary that is cut off is switched off",
                 Pair(Some(Switch)) => pairs::switches::takeover,
-                25 s, limits [pairs::SWITCH_TAKEOVER], tests [short];
+                25 s, limits [pairs::SWITCH_TAKEOVER], tests [long_light];
             switch_unused: "a daemon that stops in order is not switched off; an unreachable switch promotes nobody",
                 Pair(Some(Switch)) => pairs::switches::unused,
                 50 s, limits [], tests [long_light];
@@ -390,7 +390,7 @@ macro_rules! scenarios {
                 15 s, limits [], tests [short];
             takeover_by_mistake: "as takeover_by_hand, but the first server keeps serving behind a cut: its files are saved",
                 FormedPair(None) => pairs::by_hand::first_server_cut_off,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             tiebreaker_changes: "witness, none, share, router, bucket and witness again, under load and without a pause",
                 Mirrored => pairs::setting::changes,
                 40 s, limits [WITNESS_STALL], tests [long];
@@ -411,16 +411,16 @@ macro_rules! scenarios {
                 15 s, limits [], tests [long "--minutes 5"];
             router_stale_server_boots: "the former primary is shut down during a split and boots much later: the serving side keeps its data",
                 FormedPair(Some(Router)) => |arena| sequences::fixed(arena, sequences::STALE_SERVER_BOOTS),
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             store_records_takeover: "a server that finds a newer takeover in the store does not serve, although its peer is down",
                 FormedPair(Some(Share)) => |arena| sequences::fixed(arena, sequences::BOOT_WITH_PEER_DOWN),
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             store_records_takeover_cut: "as store_records_takeover, but the peer serves behind a cut",
                 FormedPair(Some(Share)) => |arena| sequences::fixed(arena, sequences::BOOT_BEHIND_CUT),
                 15 s, limits [], tests [long_light];
             ups_shutdown: "a UPS shuts both servers down, and either starts alone: automatically with a store, after a takeover without one",
                 FormedPair(Some(Share)) => |arena| sequences::fixed(arena, sequences::UPS_SHUTDOWNS),
-                45 s, limits [], tests [short];
+                45 s, limits [], tests [long_light];
             earlier_split: "a split and a takeover end with one winner when a server runs SIDEKICK_EARLIER_SKNODE; two rounds cover both servers",
                 FormedPair(None) => sequences::earlier_split,
                 50 s, limits [], tests [];
@@ -444,7 +444,7 @@ macro_rules! scenarios {
                 40 s, limits [topologies::SERVED], tests [long];
             n_1_double_loss: "two primaries of one exclusive group lose power together: the spare runs one, and the other when that has stopped",
                 MembersOf("n-1") => topologies::spare::double_loss,
-                15 s, limits [], tests [short];
+                15 s, limits [], tests [long_light];
             farm_mirror_power_cut: "a farm and a mirror share two servers, which lose power in turn",
                 MembersOf("farm-mirror") => |arena| topologies::power_cuts(arena, topologies::topology_of(arena)?, &["s1", "s2"]),
                 30 s, limits [topologies::SERVED], tests [long];

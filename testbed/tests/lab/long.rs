@@ -4,12 +4,20 @@
 mod backups;
 mod event_ring;
 mod health;
+mod hosts;
+mod identity;
 mod journals;
+mod maintenance;
 mod mapped;
 pub(crate) mod pair;
 mod protect;
+mod recovery;
+mod rejoin;
 mod release_recovery;
+mod reverted;
 mod sabotage;
+mod unknown;
+mod updates;
 mod vm;
 mod zones;
 
@@ -42,12 +50,28 @@ fn built(path: &str) -> PathBuf {
 mod scenarios {
     use super::*;
     use crate::scenarios::scenario;
+    use testbed::lab::Tiebreaker;
 
     mod light {
         tests_of!(long_light "--light");
     }
 
     tests_of!(long "");
+
+    /// The seed selects a store.
+    #[test]
+    #[ignore = "needs a lab"]
+    fn operator_sequences_with_a_store() {
+        needs::skip_if(Tiebreaker::Share.missing());
+        run(&mut scenario("operator_sequences", "--seed 1 --light"));
+    }
+
+    #[test]
+    #[ignore = "needs a lab"]
+    fn tiebreaker_bad_input() {
+        needs::skip_if(Tiebreaker::Bucket.missing());
+        run(&mut scenario("tiebreaker_bad_input", "--seed 1 --light"));
+    }
 
     #[test]
     #[ignore = "needs a lab"]

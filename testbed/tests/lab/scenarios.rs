@@ -2,10 +2,6 @@
 
 use std::process::Command;
 
-use testbed::lab::Tiebreaker;
-
-use crate::long::run;
-
 pub(crate) fn scenario(name: &str, options: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_testbed"));
     command
@@ -67,21 +63,6 @@ fn every_scenario_has_a_tier() {
         lacking.is_empty(),
         "no command runs {lacking:?}: give them a test in registry.rs or long.rs"
     );
-}
-
-/// The seed selects a store.
-#[test]
-#[ignore = "needs a lab"]
-fn operator_sequences() {
-    needs::skip_if(Tiebreaker::Share.missing());
-    run(&mut scenario("operator_sequences", "--seed 1 --light"));
-}
-
-#[test]
-#[ignore = "needs a lab"]
-fn tiebreaker_bad_input() {
-    needs::skip_if(Tiebreaker::Bucket.missing());
-    run(&mut scenario("tiebreaker_bad_input", "--seed 1 --light"));
 }
 
 mod light {
