@@ -89,6 +89,23 @@ pub(crate) fn read_settings(file: &Path, bytes_max: u64) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
+/// As [`read_settings`], for `file` as a process with the root directory `root` finds it.
+pub(crate) fn read_settings_in(root: &Path, file: &Path, bytes_max: u64) -> String {
+    let (flags, mut bytes) = (OFlags::CLOEXEC | OFlags::NONBLOCK, Vec::new());
+    let _ = File::open(root)
+        .and_then(|root| {
+            Ok(openat2(
+                root,
+                file,
+                flags,
+                Mode::empty(),
+                ResolveFlags::IN_ROOT,
+            )?)
+        })
+        .and_then(|opened| File::from(opened).take(bytes_max).read_to_end(&mut bytes));
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
 /// Visits `top` and everything below it, without following links. Paths for which `skip` is true are not accessed.
 /// It continues after a path that cannot be read, and returns that error at the end.
 pub(crate) fn walk(

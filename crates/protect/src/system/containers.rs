@@ -25,10 +25,6 @@ pub(super) const DOCKER: &str = "docker.service";
 const INSPECT_ALL: &str = r#"json=[]; [ $0 != docker ] || systemctl --quiet is-active docker
     inspect() { ids=$($0 ps --all --quiet) && if [ -n "$ids" ]; then json=$($0 container inspect $ids); else json=[]; fi; }
     [ $0 = podman ] && ! command -v podman >/dev/null || inspect || inspect; printf %s "$json""#;
-/// Runs its further arguments in the control group of a systemd. In a foreign one, each call of Podman would create a scope, whose lines
-/// in the journal would then be replicated.
-const JOIN_GROUP: &str =
-    r#"echo $$ 2>/dev/null >"/sys/fs/cgroup/$0/init.scope/cgroup.procs"; exec "$@""#;
 /// The ends that a stop usually causes: an orderly one, and those by `SIGKILL` and `SIGTERM`.
 const EXIT_CODES_OF_STOP: [i64; 3] = [0, 137, 143];
 /// Docker has found the container dead at its own start, as after a power cut.
@@ -201,8 +197,9 @@ fn observe(
         format!("user.slice/user-{user}.slice/user@{user}.service")
     });
     let query = |words: Vec<String>| {
-        let within_group = inside.query().args(["sh", "-c", JOIN_GROUP, &slice]);
-        within_group.args(words).run()
+        // Outside the control group of a systemd, each call of Podman would create a scope, whose lines in the journal would be replicated.
+        let within_group = inside.enter_group(&format!("{slice}/init.scope"));
+        inside.limit(within_group).args(words).run()
     };
     let inspection = query(manager.as_user(&["sh", "-ec", INSPECT_ALL, engine.name()]))?;
     let mut list = Client(engine).parse(&inspection)?;

@@ -244,9 +244,8 @@ fn await_next_second() -> i64 {
 
 fn units_with_processes() -> Result<BTreeSet<String>> {
     let services = Services::list(&Inside::host(), &Record::new())?;
-    let (root, mut all) = (Path::new("/"), processes::all());
-    services.name_processes(root, &mut all);
-    Ok(services.with_processes(root, &all))
+    let occupancy = services.name_processes(Path::new("/"), &mut processes::all());
+    Ok(occupancy.certain)
 }
 
 /// How the ports of the applications and of SSH respond.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const GRACE: Duration = Duration::from_secs(60);
 /// A server that exits sooner than this after its start has never served.
 pub(super) const SERVING_MIN: Duration = Duration::from_secs(10);
-/// So many such starts are repeated if the unit has no port, and so may be a job after all.
+/// So many such starts are repeated if the unit has no port. It may be a job after all, but then one that each boot repeats.
 const FALSE_STARTS_MAX: u32 = 5;
 /// A unit that may be a job counts as a daemon after running for this long.
 const JOB_MAX: Duration = Duration::from_hours(24);
@@ -49,7 +49,7 @@ pub(super) enum State {
     /// Its process has exited successfully, without a request of systemd.
     Ended,
     Failed,
-    /// It was removed or masked, or a condition keeps it from starting.
+    /// It was removed or masked.
     Gone,
 }
 
@@ -60,13 +60,16 @@ pub(super) type Holders = BTreeMap<u16, BTreeSet<u32>>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
     pub(super) state: State,
+    /// The boot starts it.
     pub(super) is_enabled: bool,
     /// Its definition suggests a daemon rather than a job.
     pub(super) is_meant_to_stay: bool,
     /// It has no process, as after a script.
     pub(super) is_vacant: bool,
-    /// Its processes are in sessions, which the next boot may attribute to another unit.
-    pub(super) is_adoptive: bool,
+    /// Whether it has processes is a guess, because they are in sessions that another unit may have opened.
+    pub(super) is_uncertain: bool,
+    /// A condition has prevented its last start.
+    pub(super) is_skipped: bool,
     /// Its last run was too short to have served anyone.
     pub(super) was_brief: bool,
     /// Whether it has been active since the boot, even if no look saw that.
@@ -100,6 +103,8 @@ pub(super) struct History {
     is_enabled: bool,
     /// If it is stopped now, an administrator has done that.
     may_be_stopped: bool,
+    /// It has been changing at each look since a reboot from inside.
+    is_rebooted: bool,
     /// Of the last start that was seen; empty if the next one is not an administrator's.
     invocation: String,
     /// When that start was first seen.
@@ -112,7 +117,7 @@ pub(super) struct History {
     has_served: bool,
     /// Since when it has had processes at each look. A reload gives one to a script for a moment.
     occupied_since: Option<Duration>,
-    /// Whether its processes have outlasted that start, even if they are adopted.
+    /// Whether its processes have outlasted that start, even if that is a guess.
     had_daemon: bool,
     ports: Holders,
     /// Since when it has not been as expected.
@@ -142,11 +147,11 @@ pub(super) struct Judgement {
     pub(super) repairs: Vec<String>,
 }
 
-/// After a reboot from inside, the system itself decides which units start.
+/// After a reboot from inside, only the enabled units have to start.
 pub(super) fn on_reboot(histories: &mut BTreeMap<String, History>) {
     for history in histories.values_mut() {
         *history = History {
-            may_be_stopped: true,
+            is_rebooted: true,
             ..History::default()
         };
     }
@@ -183,13 +188,22 @@ pub(super) fn judge(
             return false;
         };
         let was_failed = std::mem::replace(&mut history.state, seen.state) == State::Failed;
-        let is_stopped = seen.state == State::Stopped
-            && (was_failed || history.may_be_stopped && !has_new_failure);
+        if seen.state != State::Changing && std::mem::take(&mut history.is_rebooted) {
+            history.may_be_stopped = !seen.is_enabled;
+        }
+        let is_stopped = was_failed || history.may_be_stopped && !has_new_failure;
         let is_disabled =
             std::mem::replace(&mut history.is_enabled, seen.is_enabled) && !seen.is_enabled;
-        // One that its manager runs again and again is expected anew each time.
+        // A cyclic unit leaves the record after each run, and its next start adds it again.
         let is_job = expected.ports.is_empty() && (!expected.is_daemon || seen.is_cyclic);
-        if is_stopped || seen.state == State::Ended && (is_job || is_disabled) {
+        let is_finished = match seen.state {
+            State::Ended => is_job || is_disabled,
+            State::Stopped => is_stopped || is_disabled || is_job && seen.is_skipped,
+            State::Active | State::Changing | State::Interrupted | State::Failed | State::Gone => {
+                false
+            }
+        };
+        if is_finished {
             return false;
         }
         let (mut problem, needs_repair) = history.examine(expected, seen, open, now);
@@ -251,7 +265,9 @@ impl History {
             return (Some(Problem::Looping), false);
         }
         // A script leaves its unit active when the daemon exits. An administrator may have stopped that, so it is not restarted.
-        if expected.ports.is_empty() && (expected.is_daemon || self.had_daemon) && seen.is_vacant {
+        let has_lost_daemon =
+            seen.is_vacant && (self.had_daemon || expected.is_daemon && !seen.is_uncertain);
+        if expected.ports.is_empty() && has_lost_daemon {
             return (Some(Problem::Ended), false);
         }
         let is_closed = |port: &&u16| !open.contains(port) && !seen.ports.contains_key(port);
@@ -337,7 +353,7 @@ impl History {
             .is_some_and(|since| now - since >= lifetime_min)
         {
             self.had_daemon = true;
-            expected.is_daemon |= !seen.is_adoptive;
+            expected.is_daemon |= !seen.is_uncertain;
         }
     }
 

@@ -153,7 +153,7 @@ impl ObserveSystem {
             return Ok(self.judge_disconnection(now));
         }
         let mut all = processes::within(&self.system.unit());
-        services.name_processes(&inside.root(), &mut all);
+        let occupancy = services.name_processes(&inside.root(), &mut all);
         let mut held = processes::held_listeners(&all);
         held.retain(|(_, bound, _)| module::is_fixed_port(bound.port()));
         let address = IpAddr::from(self.system.settings.address);
@@ -164,7 +164,13 @@ impl ObserveSystem {
             public.map(|(_, bound, _)| SocketAddr::new(address, bound.port())),
         ));
         self.memory.ports.look(&all, now);
-        let mut seen = services.describe(&inside, &stored, (&all, &held), self.memory.booted_at);
+        let mut seen = services.describe(
+            &inside,
+            &stored,
+            (&all, &held),
+            &occupancy,
+            self.memory.booted_at,
+        );
         seen.entry(containers::DOCKER.to_owned())
             .and_modify(|docker| docker.ports.clear());
         let (engines, booted_unix_s) = (&mut self.memory.engines, unix_s_of(self.memory.booted_at));
@@ -333,9 +339,9 @@ pub(super) fn start_recorded(root: &Path, system: &System) -> Result<()> {
 /// One that does not start is reported at the next look.
 fn restart(inside: &Inside, name: &str, seen: &Seen) {
     // Its own unit may be starting a container at the same time.
-    let verb = match seen.state {
-        State::Active => "restart",
-        _ => "start",
+    let verb = match seen.state == State::Active {
+        true => "restart",
+        false => "start",
     };
     for words in Subject::parse(name).launch(verb) {
         let _ = inside.enter().args(words).run();

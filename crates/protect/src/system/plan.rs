@@ -20,9 +20,9 @@ use crate::processes::{self, Process};
 use crate::systemd::Unit;
 use crate::{Error, Result, selinux, tree};
 
-/// The files in `/dev` that a system has too.
+/// The files in `/dev` that a system, or a container in it, has too.
 const DEVICES: &str =
-    "console full fuse hugepages kmsg mqueue net null ptmx pts random shm tty urandom zero";
+    "console full fuse hugepages init kmsg mqueue net null ptmx pts random shm tty urandom zero";
 /// Units that serve through the kernel, or need its control of loop devices and security profiles.
 const OF_KERNEL: [(&str, &str); 6] = [
     ("nfs-server.", "the kernel's NFS server"),
@@ -491,17 +491,18 @@ fn require_no_device(process: &Process) -> Result<()> {
             .and_then(|rest| rest.iter().next()?.to_str()?.split(' ').next());
         name.is_some_and(|name| !DEVICES.split(' ').any(|known| known == name))
     };
-    if let Some(device) = process
-        .used()
-        .find(is_missing)
-        .filter(|_| !process.unit.is_empty())
-    {
+    if let Some(device) = process.used().find(is_missing) {
         let why = format!(
             "{} uses the device {}, which the standby does not share",
             process.describe(),
             device.display()
         );
-        return Err(Error::new(why, leave_out(&process.unit)));
+        let next = match process.unit.as_str() {
+            "" if process.control_groups().contains("/docker-") => leave_out(containers::DOCKER),
+            "" => "stop it, and repeat the command".to_owned(),
+            unit => leave_out(unit),
+        };
+        return Err(Error::new(why, next));
     }
     Ok(())
 }

@@ -315,10 +315,14 @@ pub fn join_network(module: &str) -> Result<()> {
 /// A running system, by the number that its systemd has on this host.
 pub(super) struct Inside(String);
 
+/// The control group that the system of `module` sees as its root.
+fn root_group(module: &str) -> PathBuf {
+    format!("/sys/fs/cgroup/system.slice/{}/payload", unit_of(module)).into()
+}
+
 /// A file of the control group in which the systemd of `module` runs. Empty if it does not.
 fn of_systemd(module: &str, file: &str) -> String {
-    let group = Path::new("/sys/fs/cgroup/system.slice").join(unit_of(module));
-    fs::read_to_string(group.join("payload/init.scope").join(file)).unwrap_or_default()
+    fs::read_to_string(root_group(module).join("init.scope").join(file)).unwrap_or_default()
 }
 
 /// The processor time that the systemd of `module` has used, in microseconds.
@@ -351,31 +355,48 @@ impl Inside {
         format!("/proc/{}/root", self.0).into()
     }
 
-    /// As [`Inside::enter`], for a query. In a system, its deadline reveals a hang; the host is asked only once, and may be slow.
+    /// As [`Inside::enter`], for a query.
     pub(super) fn query(&self) -> Program {
+        self.limit(self.enter())
+    }
+
+    /// In a system, the deadline of a query reveals a hang. The host is asked only once, and may be slow.
+    pub(super) fn limit(&self, query: Program) -> Program {
         match self.0 == HOST {
-            true => self.enter(),
-            false => self.enter().within(QUERY_DEADLINE),
+            true => query,
+            false => query.within(QUERY_DEADLINE),
         }
     }
 
     /// A program that runs its further arguments there.
     pub(super) fn enter(&self) -> Program {
+        self.nsenter("--cgroup")
+    }
+
+    /// As [`Inside::enter`], and in the control `group` there if that exists.
+    pub(super) fn enter_group(&self, group: &str) -> Program {
+        // The kernel refuses a move from a group that the namespace of the caller does not show, so that namespace comes last.
+        let join = r#"echo $$ 2>/dev/null >"/sys/fs/cgroup/$0/cgroup.procs"; exec nsenter --target 1 --cgroup -- "$@""#;
+        self.nsenter("--cgroup=/proc/self/ns/cgroup")
+            .args(["/bin/sh", "-c", join, group])
+    }
+
+    fn nsenter(&self, group_option: &str) -> Program {
         // A shutdown stops all processes for a moment. An nsenter that forks would stop itself too, and its child would block the reboot.
-        let nsenter = Program::new("nsenter", &["--all", "--no-fork", "--target", &self.0]).args([
-            "/bin/sh",
-            "-c",
-            r#""$@"; exit"#,
-            "sh",
-        ]);
+        let options = ["--all", group_option, "--no-fork", "--target", &self.0];
+        let nsenter =
+            Program::new("nsenter", &options).args(["/bin/sh", "-c", r#""$@"; exit"#, "sh"]);
         let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
         nsenter.with(|command| command.env("HOME", "/root").env("PATH", path))
     }
 }
 
-/// A program that runs its further arguments inside the system of `module`.
+/// A program that runs its further arguments as a part of the system of `module`, so that they are watched and frozen with it.
 pub fn enter(module: &str) -> Result<Program> {
-    Ok(Inside::of(module)?.enter())
+    let (inside, group) = (Inside::of(module)?, "sidekick-exec");
+    let path = root_group(module).join(group);
+    fs::create_dir_all(&path).at("create", &path)?;
+    Ok(inside.enter_group(group))
 }
 
 /// The first process of a system. `routes` are arguments of `ip`.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::health::{Holders, Record, SERVING_MIN, Seen, State};
 use super::runtime::Inside;
+use super::sessions::Occupancy;
 use super::subject::{Manager, Subject};
 use super::{journal, sessions, units};
 use crate::processes::Process;
@@ -100,14 +101,14 @@ impl Services {
     }
 
     /// Gives each process the name of its unit in the record.
-    pub(super) fn name_processes(&self, root: &Path, processes: &mut [Process]) {
+    pub(super) fn name_processes(&self, root: &Path, processes: &mut [Process]) -> Occupancy {
         let of_system = self.units.iter().filter(|(name, unit)| *name == unit.id());
-        sessions::adopt(
+        let mut occupancy = sessions::adopt(
             root,
             processes,
             &Vec::from_iter(of_system.map(|(_, unit)| unit.clone())),
         );
-        for process in processes {
+        for process in &mut *processes {
             let Some(user) =
                 units::user_of(&process.unit).filter(|user| self.users.contains(*user))
             else {
@@ -120,17 +121,17 @@ impl Services {
             let own = innermost.filter(|unit| *unit != process.unit);
             process.unit = own.map_or(String::new(), |unit| Manager::systemd(Some(user)).key(unit));
         }
-    }
-
-    /// The units that have some of the named processes `all` in their own control groups.
-    pub(super) fn with_processes(&self, root: &Path, all: &[Process]) -> BTreeSet<String> {
-        let own = all.iter().filter(|process| {
+        let own = processes.iter().filter(|process| {
             self.units
                 .get(&process.unit)
                 .is_some_and(|unit| !is_foreign(process, unit))
                 && !sessions::is_scope_of_service(root, &process.control_groups())
         });
-        own.map(|process| process.unit.clone()).collect()
+        for process in own {
+            occupancy.certain.insert(process.unit.clone());
+            occupancy.possible.insert(process.unit.clone());
+        }
+        occupancy
     }
 
     /// Whether no boot would start `process`, because it comes from a login or from `systemd-run`.
@@ -149,10 +150,10 @@ impl Services {
         inside: &Inside,
         record: &Record,
         (all, held): (&[Process], &[(&Process, SocketAddr, bool)]),
+        occupancy: &Occupancy,
         booted_at: Duration,
     ) -> BTreeMap<String, Seen> {
-        let (mut seen, with_processes) =
-            (BTreeMap::new(), self.with_processes(&inside.root(), all));
+        let mut seen = BTreeMap::new();
         for (name, unit) in &self.units {
             let is_own = |process: &Process| process.unit == *name && !is_foreign(process, unit);
             let mut ports = Holders::new();
@@ -164,10 +165,12 @@ impl Services {
             let has_started_last = || journal::has_started_last(inside, Subject::parse(name));
             let described = Seen {
                 state: state_of(unit, has_started_last),
-                is_enabled: unit.is_enabled(),
+                is_enabled: is_wanted(unit),
                 is_meant_to_stay: is_meant_to_stay(unit),
                 is_vacant: processes.is_empty(),
-                is_adoptive: !processes.is_empty() && !with_processes.contains(name),
+                is_uncertain: !occupancy.certain.contains(name)
+                    && (occupancy.possible.contains(name) || !processes.is_empty()),
+                is_skipped: unit.was_skipped(),
                 was_brief: was_brief(unit),
                 has_run: unit.get("Type") != "oneshot"
                     && Duration::from_micros(unit.number("ActiveEnterTimestampMonotonic"))
@@ -216,11 +219,14 @@ fn was_brief(unit: &Unit) -> bool {
     unit.state() == "inactive" && !began.is_zero() && ended.saturating_sub(began) < SERVING_MIN
 }
 
+/// A generator may have made another unit want it, as for a script of SysV init. systemd does not call that enabled.
+fn is_wanted(unit: &Unit) -> bool {
+    unit.is_enabled() || !unit.get("WantedBy").is_empty()
+}
+
 /// Whether the boot starts it, or it is of a type that only daemons have. A script that remains active may have started one.
 fn is_meant_to_stay(unit: &Unit) -> bool {
-    unit.is_enabled()
-        || !unit.get("WantedBy").is_empty()
-        || !["simple", "exec", "idle"].contains(&unit.get("Type"))
+    is_wanted(unit) || !["simple", "exec", "idle"].contains(&unit.get("Type"))
 }
 
 fn is_between_runs(unit: &Unit) -> bool {
@@ -236,7 +242,7 @@ fn state_of(unit: &Unit, has_started_last: impl Fn() -> bool) -> State {
         _ if unit.number("Job") > 0 => State::Changing,
         "failed" if units::has_failed_to_stop(unit) => State::Stopped,
         "failed" => State::Failed,
-        "inactive" if unit.was_skipped() => State::Gone,
+        "inactive" if unit.was_skipped() => State::Stopped,
         "inactive" if units::has_ended_by_itself(unit, has_started_last) => State::Ended,
         "inactive" => State::Stopped,
         _ => State::Changing,

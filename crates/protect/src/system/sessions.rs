@@ -1,10 +1,9 @@
 //! Finds the service of a daemon that `su` or `runuser` has moved from its unit into a session.
 
-use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use super::below;
 use crate::processes::Process;
 use crate::systemd::Unit;
 use crate::tree;
@@ -12,6 +11,8 @@ use crate::tree;
 /// The services of PAM through which a daemon or a job changes its user.
 const OF_SERVICES: [&str; 6] = ["cron", "crond", "runuser", "runuser-l", "su", "su-l"];
 const SCRIPT_BYTES_MAX: u64 = 64 << 10;
+/// A script may leave `su` in the background, so that the session opens up to this long after its end.
+const LAG_US_MAX: u64 = 10_000_000;
 
 fn scopes(groups: &str) -> impl Iterator<Item = (&str, &str)> {
     let groups = groups.split(['/', '\n']);
@@ -40,60 +41,157 @@ pub(super) fn listens_for_others(process: &Process) -> bool {
         .any(|start| process.name.starts_with(start))
 }
 
-/// Gives each such daemon of the system in `root` to the one of `units` that has started it.
-pub(super) fn adopt(root: &Path, processes: &mut [Process], units: &[Unit]) {
+/// Which units have processes.
+#[derive(Default)]
+pub(super) struct Occupancy {
+    /// These have some that every boot would attribute to them.
+    pub(super) certain: BTreeSet<String>,
+    /// These may have some. They include the certain ones.
+    pub(super) possible: BTreeSet<String>,
+}
+
+/// Gives each such daemon of the system in `root` to the unit that has most likely started it.
+pub(super) fn adopt(root: &Path, processes: &mut [Process], units: &[Unit]) -> Occupancy {
     let script = |unit: &Unit| {
-        let paths = ["SourcePath", "FragmentPath"].map(|name| below(root, unit.get(name)));
-        String::from_iter(paths.map(|path| tree::read_settings(&path, SCRIPT_BYTES_MAX)))
+        let paths = ["SourcePath", "FragmentPath"].map(|name| Path::new(unit.get(name)));
+        String::from_iter(paths.map(|path| tree::read_settings_in(root, path, SCRIPT_BYTES_MAX)))
     };
-    for process in processes
-        .iter_mut()
-        .filter(|process| process.unit.is_empty())
-    {
-        let session = session_of_service(root, &process.control_groups());
-        if let Some(unit) = session.and_then(|session| starter(&session, units, script)) {
-            unit.id().clone_into(&mut process.unit);
+    let (mut owners, mut sessions) = (BTreeMap::new(), BTreeMap::new());
+    for process in processes {
+        if !process.unit.is_empty() {
+            owners.insert(process.id, process.unit.as_str());
+        } else if let Some(session) = session_of_service(root, &process.control_groups()) {
+            let opened = session.number("MONOTONIC");
+            let (_, members) = sessions.entry(opened).or_insert((session, Vec::new()));
+            members.push(process);
+        }
+    }
+    let mut occupancy = Occupancy::default();
+    for (session, members) in sessions.into_values() {
+        let mut parents = members.iter().flat_map(|member| member.ids(&["PPid:"]));
+        let parent = parents.find_map(|id| owners.get(&id).copied());
+        let origin = Origin::of(&session, parent, units, script);
+        for member in members {
+            member.unit = origin.starter.unwrap_or_default().to_owned();
+        }
+        if let [only] = origin.candidates[..] {
+            occupancy.certain.insert(only.to_owned());
+        }
+        let possible = origin.candidates.into_iter().map(str::to_owned);
+        occupancy.possible.extend(possible);
+    }
+    occupancy
+}
+
+/// The units that may have opened a session.
+#[derive(Default)]
+struct Origin<'a> {
+    /// The most likely one.
+    starter: Option<&'a str>,
+    /// Those for which there is more evidence than the time of their start.
+    candidates: Vec<&'a str>,
+}
+
+impl<'a> Origin<'a> {
+    /// A `su` that still runs is the main process of its unit, or has its `parent` there. Otherwise the kernel keeps no link, but
+    /// the unit was starting when the session was opened, and has no process left. Of several such units, one whose script names
+    /// the program and the user is preferred, and then the one that started last.
+    fn of(
+        session: &Unit,
+        parent: Option<&'a str>,
+        units: &'a [Unit],
+        script: impl Fn(&Unit) -> String,
+    ) -> Origin<'a> {
+        // cron is the parent of its jobs, but does not depend on them.
+        if session.get("SERVICE").starts_with("cron") {
+            return Origin::default();
+        }
+        let is_leader = |unit: &&Unit| {
+            unit.number("MainPID") == session.number("LEADER") && unit.number("MainPID") > 0
+        };
+        if let Some(unit) = parent.or(units.iter().find(is_leader).map(Unit::id)) {
+            let (starter, candidates) = (Some(unit), vec![unit]);
+            return Origin {
+                starter,
+                candidates,
+            };
+        }
+        let began = |unit: &&Unit| unit.number("InactiveExitTimestampMonotonic");
+        let starting = |lag_us: u64| {
+            units.iter().filter(move |unit| {
+                let ended = unit.number("ActiveEnterTimestampMonotonic");
+                unit.get("SubState") == "exited"
+                    && unit.get("DefaultDependencies") != "no"
+                    && (began(unit)..=ended + lag_us).contains(&session.number("MONOTONIC"))
+            })
+        };
+        let names = |unit: &Unit, wanted: &str| {
+            let is_separator = |each: char| !each.is_alphanumeric() && !"_-".contains(each);
+            script(unit).split(is_separator).any(|word| word == wanted)
+        };
+        let (user, program) = (
+            session.get("USER"),
+            session.get("SERVICE").trim_end_matches("-l"),
+        );
+        let candidates =
+            starting(LAG_US_MAX).filter(|unit| names(unit, user) && names(unit, program));
+        let candidates = Vec::from_iter(candidates);
+        let guess = || starting(0).max_by_key(|unit| (names(unit, user), began(unit)));
+        Origin {
+            starter: candidates
+                .iter()
+                .copied()
+                .max_by_key(began)
+                .or_else(guess)
+                .map(Unit::id),
+            candidates: Vec::from_iter(candidates.into_iter().map(Unit::id)),
         }
     }
 }
 
-/// The kernel keeps no link between the two, but the unit was starting when the session was opened, and has no process left.
-/// Of several such units, one whose script names the user is preferred, and then the one that started last.
-fn starter<'a>(
-    session: &Unit,
-    units: &'a [Unit],
-    script: impl Fn(&Unit) -> String,
-) -> Option<&'a Unit> {
-    let began = |unit: &Unit| unit.number("InactiveExitTimestampMonotonic");
-    let starting = units.iter().filter(|unit| {
-        unit.get("SubState") == "exited"
-            && unit.get("DefaultDependencies") != "no"
-            && (began(unit)..=unit.number("ActiveEnterTimestampMonotonic"))
-                .contains(&session.number("MONOTONIC"))
-    });
-    starting.min_by_key(|unit| Reverse((script(unit).contains(session.get("USER")), began(unit))))
-}
-
 #[test]
-fn a_session_belongs_to_the_script_that_was_starting() {
+fn a_session_belongs_to_the_unit_that_has_opened_it() {
     let units = [
-        ("erp", "exited", 10, 30),
-        ("backup", "exited", 15, 40),
-        ("database", "running", 18, 60),
+        ("erp", "exited", 0, 10, 30),
+        ("erp.setup", "exited", 0, 1, 2),
+        ("backup", "exited", 0, 15, 40),
+        ("database", "running", 77, 18, 60),
     ]
-    .map(|(id, state, began, ended)| {
+    .map(|(id, state, main, began_s, ended_s)| {
         Unit::parse(&format!(
-            "Id={id}\nSubState={state}\nInactiveExitTimestampMonotonic={began}\nActiveEnterTimestampMonotonic={ended}"
+            "Id={id}\nSubState={state}\nMainPID={main}\nInactiveExitTimestampMonotonic={began_s}000000\n\
+            ActiveEnterTimestampMonotonic={ended_s}000000"
         ))
     });
-    for (user, opened, expected) in [
-        ("erp", 20, Some("erp")),
-        ("marie", 12, Some("erp")),
-        ("marie", 20, Some("backup")),
-        ("erp", 50, None),
+    let origin = |service: &str, user: &str, opened_s: u32, leader: u32, parent| {
+        let session = Unit::parse(&format!(
+            "SERVICE={service}\nUSER={user}\nLEADER={leader}\nMONOTONIC={opened_s}000000"
+        ));
+        let found = Origin::of(&session, parent, &units, |unit| {
+            format!("su - {}", unit.id())
+        });
+        format!("{} {:?}", found.starter.unwrap_or("none"), found.candidates)
+    };
+    for (user, opened_s, expected) in [
+        ("erp", 20, r#"erp ["erp"]"#),
+        ("erp", 35, r#"erp ["erp"]"#),
+        ("erp", 11, r#"erp ["erp", "erp.setup"]"#),
+        ("er", 20, "backup []"),
+        ("marie", 12, "erp []"),
+        ("marie", 45, "none []"),
+        ("erp", 45, "none []"),
     ] {
-        let session = Unit::parse(&format!("USER={user}\nMONOTONIC={opened}"));
-        let found = starter(&session, &units, |unit| format!("su - {}", unit.id()));
-        assert_eq!(found.map(Unit::id), expected, "{user} at {opened}");
+        assert_eq!(
+            origin("su-l", user, opened_s, 5, None),
+            expected,
+            "{user} at {opened_s} s"
+        );
     }
+    assert_eq!(
+        origin("su", "erp", 20, 77, None),
+        r#"database ["database"]"#
+    );
+    assert_eq!(origin("su", "erp", 20, 5, Some("web")), r#"web ["web"]"#);
+    assert_eq!(origin("runuser", "erp", 20, 0, None), "erp []");
+    assert_eq!(origin("cron", "erp", 20, 5, Some("cron")), "none []");
 }

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Conversion, POLL_INTERVAL, PORTS_MAX, Stage};
 use crate::error::{Error, Result};
-use crate::processes;
 use crate::profile::Profile;
 use crate::system::System;
 use crate::system::containers::Engines;
@@ -15,6 +14,7 @@ use crate::system::firewall::{self, Duty};
 use crate::system::health::State;
 use crate::system::runtime::{self, Inside, Life};
 use crate::system::services::{self, Services};
+use crate::{processes, tree};
 
 const PROOF_DEADLINE: Duration = Duration::from_secs(180);
 /// A unit that has kept failing for this long has been restarted three times.
@@ -73,12 +73,12 @@ impl ProveSystem {
                     .retain(|name| !finding.finished.contains(name));
                 conversion.advance(Stage::Committed)?;
                 let journal = conversion.files.inside("/var/log/journal".as_ref());
-                let log = module::shell_words(&[
-                    "journalctl",
-                    "-e",
-                    "--directory",
-                    &journal.to_string_lossy(),
-                ]);
+                // A volatile journal ends with the container. The host has logged its console.
+                let (option, source) = match tree::children(&journal).is_empty() {
+                    true => ("-u", system.unit()),
+                    false => ("--directory", journal.to_string_lossy().into_owned()),
+                };
+                let log = module::shell_words(&["journalctl", "-e", option, &source]);
                 return Err(Error::new(
                     format!("in the container, {}", finding.lacks.join("; ")),
                     format!("{log}    # --without UNIT leaves a unit with the host"),
@@ -131,7 +131,7 @@ impl System {
         let (inside, record) = (Inside::of(&self.module)?, conversion.record());
         let services = Services::list(&inside, &record)?;
         let mut all = processes::within(&self.unit());
-        services.name_processes(&inside.root(), &mut all);
+        let occupancy = services.name_processes(&inside.root(), &mut all);
         let (containers, outcome) = engines.observe(
             &inside,
             (&services, &all),
@@ -139,7 +139,6 @@ impl System {
             conversion.copied_unix_s,
         );
         let mut finding = Finding::default();
-        let with_processes = services.with_processes(&inside.root(), &all);
         for (name, expected) in record {
             let (lack, has_failure, start) =
                 match (services.units.get(&name), containers.get(&name)) {
@@ -149,7 +148,7 @@ impl System {
                         let is_back =
                             unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot";
                         let has_failure = !["", "success"].contains(&unit.get("Result"));
-                        let is_vacant = expected.is_daemon && !with_processes.contains(&name);
+                        let is_vacant = expected.is_daemon && !occupancy.possible.contains(&name);
                         let lack = match is_back {
                             true => is_vacant.then(|| "has no process".to_owned()),
                             false => Some(format!("is {}", unit.state())),

@@ -102,6 +102,36 @@ fn a_disabled_unit_stays_stopped_after_a_reboot() {
 }
 
 #[test]
+fn regression_an_enabled_unit_that_a_reboot_has_not_started_is_missed() {
+    let stopped = |is_enabled| Seen {
+        is_enabled,
+        ..state(State::Stopped)
+    };
+    let mut watch = Watch::new();
+    watch.web(0, active("a", &[80]));
+    on_reboot(&mut watch.histories);
+    assert_eq!(watch.web(8, Seen::default()), "web Starting");
+    assert_eq!(watch.web(9, stopped(true)), "web Starting, restart web");
+    assert_eq!(watch.web(10, stopped(true)), "web Down");
+    assert_eq!(watch.web(11, stopped(false)), "");
+}
+
+#[test]
+fn regression_a_condition_excuses_a_job_but_not_a_server() {
+    let mut watch = Watch::new();
+    watch.record.entry("job".to_owned()).or_default();
+    let both = || {
+        let skipped = Seen {
+            is_skipped: true,
+            ..state(State::Stopped)
+        };
+        [("job", skipped.clone()), ("web", skipped)]
+    };
+    assert_eq!(watch.at(0, both()), "web Starting, restart web");
+    assert_eq!(watch.at(5, both()), "web Down, restart web");
+}
+
+#[test]
 fn a_failed_unit_is_restarted_with_growing_pauses_until_its_failure_is_reset() {
     let mut watch = Watch::new();
     let restarts =
@@ -257,14 +287,14 @@ fn regression_a_script_that_has_lost_its_daemon_is_reported() {
 }
 
 #[test]
-fn an_adopted_daemon_is_expected_only_until_the_next_start() {
+fn a_guessed_daemon_is_expected_only_until_the_next_start() {
     let mut watch = Watch::new();
     for second in [0, 60] {
-        let adoptive = Seen {
-            is_adoptive: true,
+        let guessed = Seen {
+            is_uncertain: true,
             ..active("a", &[])
         };
-        watch.at(second, [("vendor", adoptive)]);
+        watch.at(second, [("vendor", guessed)]);
     }
     for (second, invocation, expected) in [(70, "a", "vendor Ended"), (80, "b", "")] {
         let vacant = Seen {
@@ -272,6 +302,23 @@ fn an_adopted_daemon_is_expected_only_until_the_next_start() {
             ..active(invocation, &[])
         };
         assert_eq!(watch.at(second, [("vendor", vacant)]), expected);
+    }
+}
+
+#[test]
+fn a_known_daemon_is_missed_only_if_no_session_may_hold_it() {
+    for (is_uncertain, expected) in [(true, ""), (false, "vendor Ended")] {
+        let mut watch = Watch::new();
+        for second in [0, 60] {
+            watch.at(second, [("vendor", active("a", &[]))]);
+        }
+        watch.histories.clear();
+        let vacant = Seen {
+            is_vacant: true,
+            is_uncertain,
+            ..active("b", &[])
+        };
+        assert_eq!(watch.at(70, [("vendor", vacant)]), expected);
     }
 }
 

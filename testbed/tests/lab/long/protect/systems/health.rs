@@ -50,10 +50,11 @@ fn regression_failures_that_systemd_misses_are_reported() {
     pair.convert("10.77.1.100");
     pair.inside(
         "s1",
-        "systemd-run --unit=manual python3 -m http.server 8086; systemctl start invoices.timer; touch /run/poison; pkill -f 'http.server 808[3]'; pkill -xf 'python3 -m http.server 808[47]'; pkill -STOP -f /opt/opaqu[e]",
+        "systemd-run --unit=manual python3 -m http.server 8086; systemctl start invoices.timer; touch /run/poison; pkill -f 'http.server 808[3]'; pkill -xf 'python3 -m http.server 808[47]'; pkill -STOP -xf 'python3 /opt/opaque 710.'",
     );
-    pair.until_client("bash -c ': >/dev/tcp/10.77.1.100/7100'");
+    pair.until_client("bash -c ': >/dev/tcp/10.77.1.100/7100 && : >/dev/tcp/10.77.1.100/7101'");
     pair.wait_reported_late(&[
+        "attended.service does not respond on port 7101",
         "opaque.service does not respond on port 7100",
         "spare.service does not run",
         "vendor.service does not listen on port 8083",
@@ -77,6 +78,32 @@ fn regression_failures_that_systemd_misses_are_reported() {
         "s1",
         "! grep -e spare -e vendor -e wrapper /sidekick-systems/office/units.json",
     );
+    pair.wait_healthy();
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_what_a_boot_would_not_start_is_reported() {
+    let setup = r#"cd /etc/systemd/system; touch /etc/schema /etc/license
+        install='[Install]\nWantedBy=multi-user.target\n'
+        printf '[Service]\nType=oneshot\nExecStart=test -e /etc/schema\n' >migrate.service
+        printf "[Unit]\nRequires=migrate.service\nAfter=migrate.service\n[Service]\nExecStart=python3 -m http.server 8081\n$install" >shop.service
+        printf "[Unit]\nConditionPathExists=/etc/license\n[Service]\nExecStart=python3 -m http.server 8082\n$install" >ledger.service
+        systemctl enable --now shop ledger"#;
+    let pair = Pair::of_office("", setup);
+    pair.convert("10.77.1.100");
+    pair.inside(
+        "s1",
+        "setsid python3 -m http.server 8083 >/dev/null 2>&1 </dev/null &",
+    );
+    pair.wait_reported_late(&["no service starts the program on port 8083"]);
+    pair.inside(
+        "s1",
+        "rm /etc/schema /etc/license; systemd-run --on-active=1 reboot",
+    );
+    pair.wait_reported_late(&["ledger.service does not run", "shop.service does not run"]);
+    pair.inside("s1", "touch /etc/schema /etc/license");
+    pair.until_client("curl -fsm 2 10.77.1.100:8081 && curl -fsm 2 10.77.1.100:8082");
     pair.wait_healthy();
 }
 
@@ -154,19 +181,20 @@ fn regression_daemons_without_ports_are_reported_but_a_job_runs_once() {
     pair.wait_healthy();
     pair.inside(
         "s2",
-        "pkill -xf 'sleep 1001d'; pkill -KILL -xf 'sleep 100[23]d'",
+        "grep session /proc/$(pgrep -xf 'sleep 1004d')/cgroup && pkill -xf 'sleep 1001d' && pkill -KILL -xf 'sleep 100[234]d'",
     );
     pair.wait_reported_late(&[
+        "ledger.service does not run",
         "mailer.service does not run",
         "pool.service does not run",
         "script.service does not run",
     ]);
-    pair.inside("s2", "systemctl restart mailer pool script");
+    pair.inside("s2", "systemctl restart ledger mailer pool script");
     pair.wait_healthy();
-    pair.inside("s2", "systemctl stop mailer pool script");
+    pair.inside("s2", "systemctl stop ledger mailer pool script");
     pair.until(
         "s2",
-        "! grep -e mailer -e pool -e script /sidekick-systems/office/units.json",
+        "! grep -e ledger -e mailer -e pool -e script /sidekick-systems/office/units.json",
     );
     pair.wait_healthy();
     pair.inside("s2", "[ $(wc -l </root/greetings) = 1 ]");
