@@ -23,7 +23,10 @@ fn main() -> ExitCode {
         }
         false
     };
-    if ["calls", "filter", "replies"].into_iter().all(compile) {
+    if ["calls", "filter", "replies", "socket_calls"]
+        .into_iter()
+        .all(compile)
+    {
         return ExitCode::SUCCESS;
     }
     eprintln!("the farm filter needs clang and the headers of libbpf: run `make setup`");

@@ -1,4 +1,4 @@
-//! Notes each TCP connection that a process opens to an address of this server, however short it is, and from any network namespace.
+//! Notes each TCP connection and UDP datagram from a process to an address of this server, from any network namespace.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -12,7 +12,17 @@ use aya::programs::{CgroupAttachMode, CgroupSockAddr};
 
 const IN_OBJECT: &str = "bpf/calls.c defines it";
 
-type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Whom a process has called.
+pub struct Call {
+    /// The ID of its control group.
+    pub client: u64,
+    /// The address of this server, and the port.
+    pub address: SocketAddr,
+    /// Otherwise it has used UDP.
+    pub is_tcp: bool,
+}
 
 /// The kernel detaches the programs when this is dropped, or the process ends.
 pub struct Calls {
@@ -28,7 +38,7 @@ impl Calls {
     pub fn attach(hierarchy: &Path) -> Result<Calls> {
         let bytes = aya::include_bytes_aligned!(concat!(env!("OUT_DIR"), "/calls.o"));
         let (mut programs, top) = (Ebpf::load(bytes)?, File::open(hierarchy)?);
-        for name in ["note_ipv4", "note_ipv6"] {
+        for name in ["on_connect4", "on_connect6", "on_sendmsg4", "on_sendmsg6"] {
             let program = programs.program_mut(name).expect(IN_OBJECT);
             let program = <&mut CgroupSockAddr>::try_from(program)?;
             program.load()?;
@@ -62,20 +72,26 @@ impl Calls {
         Ok(())
     }
 
-    /// The calls since the last time, each with the ID of its control group.
+    /// The calls since the last time.
     ///
     /// # Errors
     /// The kernel refuses the access.
-    pub fn take(&mut self) -> Result<Vec<(u64, SocketAddr)>> {
+    pub fn take(&mut self) -> Result<Vec<Call>> {
         let map = self.programs.map_mut("calls").expect(IN_OBJECT);
         let mut map = HashMap::<&mut MapData, [u64; 4], u8>::try_from(map)?;
         let mut calls = Vec::new();
         for key in Vec::from_iter(map.keys()) {
-            let key @ [control_group, first, second, port] = key?;
+            let key @ [client, first, second, service] = key?;
             map.remove(&key)?;
             let bits = u128::from(u64::from_be(first)) << 64 | u128::from(u64::from_be(second));
             let address = Ipv6Addr::from_bits(bits).to_canonical();
-            calls.push((control_group, SocketAddr::new(address, port.try_into()?)));
+            // The programs are little-endian.
+            let (port, protocol) = (service as u16, (service >> 32) as i32);
+            calls.push(Call {
+                client,
+                address: SocketAddr::new(address, port),
+                is_tcp: protocol == libc::IPPROTO_TCP,
+            });
         }
         Ok(calls)
     }

@@ -25,12 +25,13 @@ mod lan;
 mod replies;
 mod rules;
 mod settings;
+mod socket_calls;
 mod table;
 #[cfg(test)]
 mod tests;
 
 pub use bucket_set::BucketSet;
-pub use calls::Calls;
+pub use calls::{Call, Calls};
 pub use counters::Counters;
 pub use deal::deal;
 pub use error::{AttachError, SettingsError, SystemError};
@@ -42,6 +43,7 @@ pub use lan::SelfTest;
 pub use replies::ReplySource;
 pub use rules::{Place, Protocol, Rule, Rules, Spread};
 pub use settings::{Delivery, Settings};
+pub use socket_calls::SocketCalls;
 pub use table::{GroupTable, Table};
 
 /// The clients of a group are hashed into this many buckets.

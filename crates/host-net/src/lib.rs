@@ -17,7 +17,7 @@ pub use mac::Mac;
 pub use netlink::conntrack::scan_forwarded;
 pub use netlink::route::{LocalAddress, Netlink, address_message};
 pub use netlink::socket_table::{SocketTable, TcpSocket};
-pub use netlink::unix_sockets::{UnixConnection, unix_connections};
+pub use netlink::unix_sockets::{UnixConnection, UnixListener, unix_connections, unix_listeners};
 pub use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 pub use packet_socket::PacketSocket;
 pub use segments::{PortState, probe_port, send_tickle};

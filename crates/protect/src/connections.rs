@@ -9,16 +9,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::systemd::is_among;
 
-/// Each server has its own relay for mail, and its own resolver.
-const PORTS_OF_SERVER: [u16; 2] = [25, 53];
-/// The C library asks these for accounts and names.
-const SERVICES_OF_SERVER: [&str; 3] = ["nscd.service", "nslcd.service", "unscd.service"];
+/// Each server has its own relay for mail, resolver, clock and log.
+const PORTS_OF_SERVER: [u16; 4] = [25, 53, 123, 514];
+/// Libraries of the system ask these for accounts, names and IDs.
+const SERVICES_OF_SERVER: [&str; 6] = [
+    "avahi-daemon.service",
+    "nscd.service",
+    "nslcd.service",
+    "unscd.service",
+    "uuidd.service",
+    "winbind.service",
+];
 
 const CONTAINER: &str = "container:";
 
 /// The name of a container where that of a unit is expected.
 pub fn of_container(id: &str) -> String {
     format!("{CONTAINER}{id}")
+}
+
+/// The name of whichever container publishes `port`. Its engine holds that port, so a connection shows no more.
+pub(crate) fn of_port(port: u16) -> String {
+    format!("port:{port}")
+}
+
+/// Whether `name` is that of a unit of systemd.
+pub(crate) fn is_unit(name: &str) -> bool {
+    module::unit_name(name).is_some_and(|unit| unit == name)
 }
 
 /// Whether `name` is from [`of_container`].
@@ -31,7 +48,7 @@ pub fn is_container(name: &str) -> bool {
 pub struct Connection {
     /// The unit or container that has opened it.
     pub client: String,
-    /// `None` for a service of the server itself, or a container.
+    /// `None` for a service of the server itself, or a port that a container publishes.
     pub server: Option<String>,
     /// The path of a socket, or an IP address with a port.
     pub address: String,
@@ -48,7 +65,7 @@ pub struct Seen {
     pub is_sampled: bool,
 }
 
-/// The units that must move with an application, each with a sentence about its connection.
+/// The units, containers and published ports that must move with an application, each with a sentence about its connection.
 pub type Partners = BTreeMap<String, String>;
 
 /// An application, as connections show it.
@@ -76,21 +93,24 @@ impl Ends<'_> {
         }));
         history.sort();
         for (_, why, unit) in history {
+            // A container that is created again gets another ID.
+            partners.retain(|name, known| !is_container(name) || Some(&*known) != why.as_ref());
             match why {
-                Some(why) => partners.insert(unit.clone(), why),
-                None => partners.remove(unit),
+                Some(why) => partners.insert(unit, why),
+                None => partners.remove(&unit),
             };
         }
-        partners.retain(|unit, _| !is_among(unit, self.units));
+        let own_ports = Vec::from_iter(self.published.iter().copied().map(of_port));
+        partners.retain(|name, _| !is_among(name, self.units) && !own_ports.contains(name));
     }
 
     /// The unit at the other end, with a sentence unless the connection follows a failover. A client that no sample has met is probably a
     /// monitor.
-    fn partner<'c>(
+    fn partner(
         &self,
-        connection: &'c Connection,
+        connection: &Connection,
         is_sampled: bool,
-    ) -> Option<(&'c String, Option<String>)> {
+    ) -> Option<(String, Option<String>)> {
         let Connection {
             client,
             server,
@@ -102,22 +122,26 @@ impl Ends<'_> {
             None => self.published.contains(&tcp?.port()),
         };
         let follows = tcp.is_some_and(|tcp| self.virtual_ips.contains(&tcp.ip()));
-        let other = match (is_among(client, self.units), is_own_server) {
-            (true, false) if tcp.is_none_or(|tcp| !PORTS_OF_SERVER.contains(&tcp.port())) => {
-                server.as_ref()?
+        let other = match (is_among(client, self.units), is_own_server, server) {
+            (true, false, _) if tcp.is_some_and(|tcp| PORTS_OF_SERVER.contains(&tcp.port())) => {
+                return None;
             }
-            (false, true) if is_sampled || follows => client,
+            (true, false, Some(server)) if is_unit(server) || is_container(server) => {
+                server.clone()
+            }
+            (true, false, None) => of_port(
+                tcp.map(|tcp| tcp.port())
+                    .filter(|port| module::is_fixed_port(*port))?,
+            ),
+            (false, true, _) if is_unit(client) && (is_sampled || follows) => client.clone(),
             _ => return None,
         };
-        let is_service = module::unit_name(other).as_ref() == Some(other);
-        let client = if is_container(client) {
-            "a container"
-        } else {
-            client
-        };
-        let server = server.as_deref().unwrap_or("a container");
+        let [client, server] = [Some(client), server.as_ref()].map(|name| {
+            name.filter(|name| !is_container(name))
+                .map_or("a container", String::as_str)
+        });
         let why = (!follows).then(|| format!("{client} connects to {server} at {address}"));
-        (is_service && !SERVICES_OF_SERVER.contains(&other.as_str())).then_some((other, why))
+        (!SERVICES_OF_SERVER.contains(&other.as_str())).then_some((other, why))
     }
 }
 
@@ -173,7 +197,9 @@ mod tests {
             ("shop mail 127.0.0.1:25", ""),
             ("shop db 10.0.0.9:5432", ""),
             ("shop shop /run/shop.sock", ""),
-            ("shop - 127.0.0.1:22", ""),
+            ("shop - 127.0.0.1:5432", "port:5432"),
+            ("shop - 127.0.0.1:8080", ""),
+            ("shop - 127.0.0.1:40000", ""),
             ("shop nscd /run/nscd/socket", ""),
             ("wiki db /run/db.sock", ""),
         ] {

@@ -144,7 +144,9 @@ impl Discover {
         };
         let mut partners = Partners::new();
         ends.update(&mut partners, &self.connections);
-        let connected = left_behind::connected(root, &units, &partners)?;
+        let mut connected = left_behind::connected(root, ends.units, &partners)?;
+        connected
+            .retain(|service| !self.is_addition || service.module.as_ref() != Some(&self.module));
         data::find(root, &subject, &hints, &connected, &mut found)?;
         if let Some(containers) = &containers {
             containers.add_paths(&mut hints, &mut found);

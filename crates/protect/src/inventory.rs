@@ -170,7 +170,7 @@ pub struct Summary {
     /// What would not follow a failover from this server.
     #[serde(default)]
     pub left_behind: Vec<String>,
-    /// The units among those that belong to no module.
+    /// The units and Compose projects among those that belong to no module. Only the name of a unit has a dot.
     #[serde(default)]
     pub addable_units: Vec<String>,
     /// The packages and programs.
@@ -201,7 +201,7 @@ impl Survey {
         Ok(Summary {
             addable_units: services
                 .into_iter()
-                .filter_map(|service| service.module.is_none().then_some(service.unit))
+                .filter_map(|service| service.argument().map(|_| service.name))
                 .collect(),
             left_behind,
             digests: files

@@ -1,24 +1,22 @@
-//! Samples the connections between the services of this server. A sample also has those by socket files, and those that are older than the watcher.
+//! Samples the connections between the services of this server. Unlike the calls, a sample needs no eBPF, and has those that are older than the watcher.
 
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
 use host_net::SocketTable;
-use protect::connections::{Connection, is_container};
+use protect::connections::Connection;
 
 use crate::State;
-use crate::calls::{Callers, accepts};
-use crate::owner::application;
+use crate::calls::{Callers, accepts, is_of_system};
+use crate::owner::{application, of_sockets};
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause after a sample is this many times its duration.
 const PAUSE_FACTOR: u32 = 200;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Every service is connected to these.
-const OF_SYSTEM: [&str; 3] = ["/run/dbus/", "/run/sidekick/", "/run/systemd/"];
 
 /// A connection by the inodes of its sockets.
 #[derive(PartialEq, Eq, Hash)]
@@ -49,9 +47,7 @@ pub(crate) fn run(state: &State) -> io::Result<Infallible> {
             sample
         });
         number += 1;
-        let calls = callers
-            .as_mut()
-            .and_then(|callers| callers.take(application));
+        let calls = callers.as_mut().map(|callers| callers.take(application));
         let mut table = state.table.lock();
         table.add_calls(calls.unwrap_or_default(), number);
         table.add_connections(sample, number);
@@ -82,7 +78,7 @@ fn all_ends() -> io::Result<HashSet<Ends>> {
         }
     })?;
     let mut unix = host_net::unix_connections()?;
-    unix.retain(|connection| !OF_SYSTEM.iter().any(|top| connection.name.starts_with(top)));
+    unix.retain(|connection| !is_of_system(&connection.name));
     all.extend(unix.into_iter().map(|connection| Ends {
         client: connection.client,
         server: Some(connection.server),
@@ -96,33 +92,15 @@ fn attribute(
     ends: HashSet<Ends>,
     owner_of: impl Fn(&str) -> Option<String>,
 ) -> HashMap<Ends, Option<Connection>> {
-    let mut owners = HashMap::new();
-    let entries = (!ends.is_empty()).then(|| fs::read_dir("/proc").into_iter().flatten().flatten());
-    let processes = entries.into_iter().flatten();
-    // The newest processes come first, because theirs are the short connections.
-    let mut processes = Vec::from_iter(
-        processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()),
-    );
-    processes.reverse();
-    for process in processes {
-        let groups = fs::read_to_string(format!("/proc/{process}/cgroup")).unwrap_or_default();
-        let Some(owner) = owner_of(&groups) else {
-            continue;
-        };
-        let descriptors = open_files::descriptors(process).unwrap_or_default();
-        let sockets = descriptors
-            .iter()
-            .filter_map(|descriptor| descriptor.socket());
-        owners.extend(sockets.map(|inode| (inode, owner.clone())));
-    }
+    let owners = match ends.is_empty() {
+        true => HashMap::new(),
+        false => of_sockets(owner_of),
+    };
     let owner = |inode: u32| owners.get(&inode.into()).cloned();
     let connection = |ends: &Ends| {
         Some(Connection {
             client: owner(ends.client)?,
-            server: ends
-                .server
-                .and_then(owner)
-                .filter(|name| !is_container(name)),
+            server: ends.server.and_then(owner),
             address: ends.address.clone(),
         })
     };

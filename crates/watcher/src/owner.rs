@@ -57,6 +57,29 @@ impl Owners {
     }
 }
 
+/// The application that has each socket, by its inode. `owner_of` names one, given the text of the file `cgroup` of a process.
+pub(crate) fn of_sockets(owner_of: impl Fn(&str) -> Option<String>) -> HashMap<u64, String> {
+    let mut owners = HashMap::new();
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    // The newest processes come first, because theirs are the short connections.
+    let mut processes = Vec::from_iter(
+        processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()),
+    );
+    processes.reverse();
+    for process in processes {
+        let groups = fs::read_to_string(format!("/proc/{process}/cgroup")).unwrap_or_default();
+        let Some(owner) = owner_of(&groups) else {
+            continue;
+        };
+        let descriptors = open_files::descriptors(process).unwrap_or_default();
+        let sockets = descriptors
+            .iter()
+            .filter_map(|descriptor| descriptor.socket());
+        owners.extend(sockets.map(|inode| (inode, owner.clone())));
+    }
+    owners
+}
+
 /// The ID of the container with this control group, for the drivers `systemd` and `cgroupfs`.
 fn container<'a>(names: &[&'a str]) -> Option<&'a str> {
     let name = match names {

@@ -201,7 +201,7 @@ impl Table {
         if self.connections.len() > CONNECTIONS_MAX {
             let mut all = Vec::from_iter(std::mem::take(&mut self.connections));
             all.sort_by_key(|(connection, seen)| {
-                std::cmp::Reverse((connection.server.is_some(), seen.last))
+                std::cmp::Reverse((connection.server.is_some() || !seen.is_sampled, seen.last))
             });
             self.connections
                 .extend(all.into_iter().take(CONNECTIONS_MAX));

@@ -1,4 +1,4 @@
-//! The kernel's table of TCP sockets (`linux/inet_diag.h`).
+//! The kernel's tables of TCP and UDP sockets (`linux/inet_diag.h`).
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +18,8 @@ const MESSAGE_BYTES: usize = 72;
 const INET_DIAG_INFO: u16 = 2;
 const INET_DIAG_CGROUP_ID: u16 = 21;
 const LAST_DATA_SENT: usize = 44;
+/// The state bit of UDP sockets without a peer.
+const UNCONNECTED: u32 = 1 << 7;
 
 /// Ports, addresses, interface and cookie: `struct inet_diag_sockid`.
 type SocketId = [u8; 48];
@@ -54,14 +56,30 @@ impl SocketTable {
     pub const TIME_WAIT: u32 = 1 << 6;
 
     /// Passes the sockets of both families that are in `states` to `each`. IPv4 addresses are in their IPv4 form.
-    pub fn scan(states: u32, mut each: impl FnMut(TcpSocket)) -> io::Result<()> {
+    pub fn scan(states: u32, each: impl FnMut(TcpSocket)) -> io::Result<()> {
+        SocketTable::scan_protocol(libc::IPPROTO_TCP, states, each)
+    }
+
+    /// As [`SocketTable::scan`], for the UDP sockets that accept datagrams from anyone.
+    pub fn scan_udp(each: impl FnMut(TcpSocket)) -> io::Result<()> {
+        SocketTable::scan_protocol(libc::IPPROTO_UDP, UNCONNECTED, each)
+    }
+
+    fn scan_protocol(
+        protocol: i32,
+        states: u32,
+        mut each: impl FnMut(TcpSocket),
+    ) -> io::Result<()> {
         let table = SocketTable::open()?;
         for family in [libc::AF_INET, libc::AF_INET6] {
-            table.list(family, states, |mut socket| {
-                socket.local.set_ip(socket.local.ip().to_canonical());
-                socket.remote.set_ip(socket.remote.ip().to_canonical());
-                each(socket);
-            })?;
+            table.dump(
+                &request(family as u8, protocol, states, &[0; 48]),
+                |mut socket| {
+                    socket.local.set_ip(socket.local.ip().to_canonical());
+                    socket.remote.set_ip(socket.remote.ip().to_canonical());
+                    each(socket);
+                },
+            )?;
         }
         Ok(())
     }
@@ -72,33 +90,29 @@ impl SocketTable {
     }
 
     /// Hands the sockets of `AF_INET` or `AF_INET6` to `each`, which must not use this table. `states` has one bit for each wanted state.
-    pub fn list(
-        &self,
-        family: i32,
-        states: u32,
-        mut each: impl FnMut(TcpSocket),
-    ) -> io::Result<()> {
-        let body = request(family as u8, states, &[0; 48]);
+    pub fn list(&self, family: i32, states: u32, each: impl FnMut(TcpSocket)) -> io::Result<()> {
+        self.dump(
+            &request(family as u8, libc::IPPROTO_TCP, states, &[0; 48]),
+            each,
+        )
+    }
+
+    fn dump(&self, body: &[u8], mut each: impl FnMut(TcpSocket)) -> io::Result<()> {
         let found = |_: u16, answer: &[u8]| read_socket(answer).into_iter().for_each(&mut each);
-        self.0.ask(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &body, found)
+        self.0.ask(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, body, found)
     }
 
     /// Ends a connection with a reset. The kernel has done it when the call returns. It answers only when it could not, as for a
     /// connection that has ended by itself, and that answer is passed over.
     pub fn destroy(&self, socket: &TcpSocket) -> io::Result<()> {
-        let body = request(socket.family, u32::MAX, &socket.id);
+        let body = request(socket.family, libc::IPPROTO_TCP, u32::MAX, &socket.id);
         self.0.send(SOCK_DESTROY, 0, &body).map(drop)
     }
 }
 
 /// `struct inet_diag_req_v2`.
-fn request(family: u8, states: u32, id: &SocketId) -> Vec<u8> {
-    let header = [
-        family,
-        libc::IPPROTO_TCP as u8,
-        1 << (INET_DIAG_INFO - 1),
-        0,
-    ];
+fn request(family: u8, protocol: i32, states: u32, id: &SocketId) -> Vec<u8> {
+    let header = [family, protocol as u8, 1 << (INET_DIAG_INFO - 1), 0];
     [&header[..], &states.to_ne_bytes(), id].concat()
 }
 

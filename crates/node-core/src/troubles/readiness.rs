@@ -425,10 +425,16 @@ fn left_behind(module: &str, surveys: &[Surveyed<'_>], active: &[String]) -> Opt
         .filter(|(_, survey)| !survey.addable_units.is_empty());
     let next = match with_units.max_by_key(|(server, _)| is_active(server)) {
         Some((server, survey)) => {
-            let options = survey
-                .addable_units
-                .iter()
-                .flat_map(|unit| ["--unit", unit]);
+            let options = survey.addable_units.iter().flat_map(|name| {
+                [
+                    if name.contains('.') {
+                        "--unit"
+                    } else {
+                        "--compose"
+                    },
+                    name,
+                ]
+            });
             let options = module::shell_words(&Vec::from_iter(options));
             let first = (!is_active(server))
                 .then(|| format!("skcli module switchover {module} --wait 300 && "));
@@ -438,7 +444,7 @@ fn left_behind(module: &str, surveys: &[Surveyed<'_>], active: &[String]) -> Opt
             )
         }
         None => format!(
-            "skcli module add {module} --file PATH    # for each file of cron, after changing its jobs; between modules, connect to a virtual IP"
+            "skcli module add {module} --file PATH    # for each file of cron, after changing its jobs; between modules, connect to a virtual IP; run a container with Compose"
         ),
     };
     Some(Finding::new(Kind::LeftBehind, module, &fields, &next))

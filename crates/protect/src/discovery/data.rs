@@ -68,12 +68,14 @@ pub(super) fn find(
         && !request.is_farm
         && !request.is_addition
     {
-        if let Some(service) = connected.iter().find(|service| service.module.is_none()) {
+        let mut addable = connected
+            .iter()
+            .filter_map(|service| Some((service, service.argument()?)));
+        if let Some((service, argument)) = addable.next() {
             return Err(Error::new(
                 format!("no data directory was found; {}", service.sentence()),
                 format!(
-                    "repeat the command with {} among the units, or with --no-data if the application keeps none",
-                    shell_words(&[&service.unit])
+                    "repeat the command with {argument}, or with --no-data if the application keeps none"
                 ),
             ));
         }

@@ -1,18 +1,20 @@
-//! The services and cron jobs that work with an application, but would not follow its failover. The plan of `protect` lists them, and so
+//! The services, containers and cron jobs that work with an application, but would not follow its failover. The plan of `protect` lists them, and so
 //! does each survey.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use module::Matching;
+use module::{Engine, Matching, shell_words};
 
 use super::units::NEEDS;
 use super::{SHARED_USERS, paths_in};
-use crate::connections::Partners;
+use crate::compose::container::Container;
+use crate::compose::engine::Client;
+use crate::connections::{self, Partners};
 use crate::packages::Manager;
 use crate::systemd::{Systemd, Unit, is_among};
-use crate::{Result, guard, processes, tree};
+use crate::{Result, compose, guard, processes, tree};
 
 const CRON_DIRECTORIES: [&str; 6] = [
     "/etc/cron.d",
@@ -25,16 +27,39 @@ const CRON_DIRECTORIES: [&str; 6] = [
 
 /// A service outside the module that works with the application.
 pub(crate) struct Service {
-    pub(crate) unit: String,
+    pub(crate) name: String,
+    kind: Kind,
     /// How they work together.
     why: String,
     /// The other module that has it.
     pub(crate) module: Option<String>,
 }
 
+#[derive(Clone, Copy)]
+enum Kind {
+    Unit,
+    Project,
+    /// One outside Compose, which no module can have.
+    Container,
+}
+
 impl Service {
+    /// How `skcli protect` would include it, if it can.
+    pub(crate) fn argument(&self) -> Option<String> {
+        match (self.kind, &self.module) {
+            (Kind::Unit, None) => Some(format!("{} among the units", shell_words(&[&self.name]))),
+            (Kind::Project, None) => Some(shell_words(&["--compose", &self.name])),
+            (Kind::Container, _) | (_, Some(_)) => None,
+        }
+    }
+
     pub(crate) fn sentence(&self) -> String {
-        let Service { unit, why, .. } = self;
+        let Service { name, why, .. } = self;
+        let unit = match self.kind {
+            Kind::Unit => name.clone(),
+            Kind::Project => format!("the project {name}"),
+            Kind::Container => format!("the container {name}"),
+        };
         match &self.module {
             Some(module) => format!(
                 "{why}, but {unit} belongs to module {module}, which may run on another server"
@@ -45,23 +70,36 @@ impl Service {
 
     /// For the plan of `protect`.
     pub(crate) fn risk(&self) -> String {
-        let advice = match &self.module {
-            Some(_) => "let the client connect to the virtual IP",
-            None => "name it too if it is part of the application",
+        let advice = match (self.kind, &self.module) {
+            (_, Some(_)) => "let the client connect to the virtual IP",
+            (Kind::Container, None) => "run it with Compose, or use --whole-server",
+            (Kind::Unit | Kind::Project, None) => "name it too if it is part of the application",
         };
         format!("{}; {advice}", self.sentence())
     }
 }
 
-/// The `partners` that are still in use. The job of a timer is none, because it runs on each server by itself.
+/// The `partners` that are still in use, apart from `units`, which may include containers.
+/// The job of a timer is none, because it runs on each server by itself.
 pub(crate) fn connected(
     root: &Path,
     units: &[String],
     partners: &Partners,
 ) -> Result<Vec<Service>> {
-    let mut names = Vec::from_iter(partners.keys());
+    let (mut names, others): (Vec<_>, Vec<_>) =
+        partners.keys().partition(|name| connections::is_unit(name));
     names.retain(|name| !is_among(name, units));
     let (blocked, mut found) = (guard::blocked(root), Vec::new());
+    let engines = Engine::ALL.into_iter();
+    for engine in engines.filter(|engine| !others.is_empty() && Client(*engine).is_running()) {
+        let guarded = compose::guard::blocked(root, engine);
+        let mut all = Client(engine).containers(None)?;
+        all.retain(|container| !units.contains(&connections::of_container(container.id())));
+        found.extend(
+            all.iter()
+                .filter_map(|container| of_container(container, partners, &guarded)),
+        );
+    }
     for other in Systemd::of(root).show(&names)? {
         let module = blocked
             .iter()
@@ -73,13 +111,40 @@ pub(crate) fn connected(
             && other.get("Transient") != "yes"
         {
             found.push(Service {
-                unit: other.id().to_owned(),
+                name: other.id().to_owned(),
+                kind: Kind::Unit,
                 why: why.clone(),
                 module: module.map(|(module, _)| module.clone()),
             });
         }
     }
     Ok(found)
+}
+
+/// `container`, if it is a partner that is still in use. `guarded` are the projects of modules, which may be stopped here.
+fn of_container(
+    container: &Container,
+    partners: &Partners,
+    guarded: &[(String, String)],
+) -> Option<Service> {
+    let ports = container.ports().into_iter();
+    let mut names = ports
+        .map(|(bound, _)| connections::of_port(bound.port()))
+        .chain([connections::of_container(container.id())]);
+    let why = names.find_map(|name| partners.get(&name))?.clone();
+    let module = guarded
+        .iter()
+        .find(|(project, _)| project == container.project());
+    let (kind, name) = match container.is_of_compose() {
+        true => (Kind::Project, container.project()),
+        false => (Kind::Container, container.name()),
+    };
+    (module.is_some() || container.is_active()).then(|| Service {
+        name: name.to_owned(),
+        kind,
+        why,
+        module: module.map(|(_, module)| module.clone()),
+    })
 }
 
 /// The running services outside all modules that `units` depend on in systemd, or the reverse. With `counts_order`, `After=` is a
@@ -123,7 +188,8 @@ pub(crate) fn declared(
             .any(|name| required.contains(name));
         let (first, second) = (pair.0.id(), pair.1.id());
         Some(Service {
-            unit: other.id().to_owned(),
+            name: other.id().to_owned(),
+            kind: Kind::Unit,
             why: match is_required {
                 true => format!("{first} depends on {second}"),
                 false => format!("{first} may use {second}, because it starts after it"),
@@ -137,8 +203,8 @@ pub(crate) fn declared(
 /// Each service once. A connection is the better evidence.
 pub(crate) fn merged(mut connected: Vec<Service>, declared: Vec<Service>) -> Vec<Service> {
     connected.extend(declared);
-    connected.sort_by(|one, other| one.unit.cmp(&other.unit));
-    connected.dedup_by(|later, earlier| later.unit == earlier.unit);
+    connected.sort_by(|one, other| one.name.cmp(&other.name));
+    connected.dedup_by(|later, earlier| later.name == earlier.name);
     connected
 }
 

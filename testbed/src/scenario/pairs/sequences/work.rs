@@ -218,7 +218,7 @@ mod tests {
             "Protection/AddPaths",
         ),
         (
-            "it needs dpkg; see tests/lab/updates.rs",
+            "it needs dpkg; see tests/lab/long/updates.rs",
             "Maintenance/BeginPackageUpdate",
         ),
     ];

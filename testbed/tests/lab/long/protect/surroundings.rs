@@ -212,13 +212,16 @@ class Page(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path == "/all":
             socket.create_connection(("127.0.0.1", 8099)).close()
+            socket.socket(type=socket.SOCK_DGRAM).sendto(b"sale", ("127.0.0.1", 8125))
             subprocess.Popen(["/usr/local/lib/print/label", "1d"])
             [open(path).read() for path in glob.glob("/etc/web/enabled/*")]
         self.send_response(200); self.end_headers(); self.wfile.write(b"kiosk")
 http.server.HTTPServer(("10.77.1.1", 8080), Page).serve_forever()
 END
 printf '[Service]\nStateDirectory=kiosk\nExecStart=python3 /opt/kiosk/server.py\n' >/etc/systemd/system/kiosk.service
-printf '[Service]\nExecStart=python3 -m http.server -d /tmp 8099\n' >/etc/systemd/system/rates.service; systemctl start kiosk rates"#;
+printf '[Service]\nExecStart=python3 -m http.server -d /tmp 8099\n' >/etc/systemd/system/rates.service
+printf '[Service]\nExecStart=python3 -c "from socket import *; import time; held = socket(type=SOCK_DGRAM); held.bind((str(), 8125)); time.sleep(9999)"\n' >/etc/systemd/system/tally.service
+systemctl start kiosk rates tally"#;
 
 #[test]
 #[ignore = "needs a lab"]
@@ -262,6 +265,11 @@ fn a_service_keeps_the_address_of_its_server_and_shows_what_it_uses_briefly() {
     );
     pair.wait_reported("s1", "the same build of /usr/local/lib/print/label");
     pair.run("s1", "systemctl stop rates");
+    pair.wait_reported(
+        "s1",
+        "kiosk.service connects to tally.service at 127.0.0.1:8125",
+    );
+    pair.run("s1", "systemctl stop tally");
     pair.run("s2", "echo >>/usr/local/lib/print/label");
     pair.follow_advice("s1", "/etc/web/enabled/front");
     pair.wait_healthy();

@@ -56,6 +56,26 @@ fn regression_images_outlast_pruning_and_containers_outlast_docker() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn regression_a_service_needs_the_project_whose_port_it_calls() {
+    let pair = boot(DOCKER);
+    pair.run(
+        "s1",
+        r#"printf '[Service]\nStateDirectory=report\nExecStart=sh -c "while sleep 1; do busybox wget -qO /var/lib/report/last 127.0.0.1:8080/version; done"\n' \
+            >/etc/systemd/system/report.service; systemctl start report"#,
+    );
+    let protect = "skcli protect report --address 10.77.1.100";
+    let finding = "report.service connects to a container at 127.0.0.1:8080, but the project shop would not follow";
+    pair.until("s1", &format!("{protect} --dry-run | grep -F '{finding}'"));
+    pair.run("s1", &format!("{protect} --yes"));
+    pair.follow_advice("s1", finding);
+    pair.wait_healthy();
+    pair.cut("s1");
+    pair.until("s2", "rm /var/lib/report/last");
+    pair.until("s2", "grep -x 1 /var/lib/report/last");
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn regression_what_containers_need_of_their_server_is_reported() {
     let pair = boot(DOCKER);
     pair.run("s1", &format!("{NEIGHBOURS}\n{UP}; {PROTECT}"));
