@@ -250,7 +250,7 @@ fn regression_a_call_that_has_ended_is_attributed() {
     let calling = start(
         &client,
         &format!(
-            "create_connection(('127.0.0.1', {tcp})).close()\n\
+            "create_connection(('127.0.0.1', {tcp})).close(); socket(AF_UNIX).connect('link')\n\
             socket(type=SOCK_DGRAM).sendto(b'', ('127.0.0.1', {udp})); print()"
         ),
     );
