@@ -134,6 +134,10 @@ pub(super) enum Problem {
     Down,
     /// It has exited successfully, which an administrator may have caused.
     Ended,
+    /// It is still active, but its script has lost its daemon.
+    Vacant,
+    /// A condition prevents its start.
+    Skipped,
     Looping,
     Unhealthy,
     Closed(Vec<u16>),
@@ -253,8 +257,12 @@ impl History {
             State::Stopped | State::Interrupted | State::Failed | State::Gone => {
                 self.may_be_stopped = false;
                 self.invocation.clear();
+                let problem = match seen.is_skipped {
+                    true => Problem::Skipped,
+                    false => Problem::Down,
+                };
                 return (
-                    Some(Problem::Down),
+                    Some(problem),
                     seen.state != State::Failed || !seen.is_left_failed,
                 );
             }
@@ -268,7 +276,7 @@ impl History {
         let has_lost_daemon =
             seen.is_vacant && (self.had_daemon || expected.is_daemon && !seen.is_uncertain);
         if expected.ports.is_empty() && has_lost_daemon {
-            return (Some(Problem::Ended), false);
+            return (Some(Problem::Vacant), false);
         }
         let is_closed = |port: &&u16| !open.contains(port) && !seen.ports.contains_key(port);
         let closed = Vec::from_iter(expected.ports.iter().filter(is_closed).copied());

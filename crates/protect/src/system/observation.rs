@@ -271,14 +271,17 @@ impl ObserveSystem {
             let (text, words): (_, &[&str]) = match problem {
                 Problem::Starting => return None,
                 Problem::Down => ("does not run".to_owned(), show),
+                // A start and a stop between two looks would go unnoticed.
                 Problem::Ended => (
-                    format!(
-                        "does not run (if that is intended, start and stop it with {})",
-                        subject
-                            .manager
-                            .engine
-                            .map_or("systemctl", |engine| engine.name())
-                    ),
+                    "does not run (if that is intended, start it, and stop it when this warning has ended)".to_owned(),
+                    show,
+                ),
+                Problem::Vacant => (
+                    "does not run, although systemd calls it active (if that is intended, stop it)".to_owned(),
+                    &["restart"],
+                ),
+                Problem::Skipped => (
+                    "does not run, because of its condition (if that is intended, disable it)".to_owned(),
                     show,
                 ),
                 Problem::Looping => ("keeps restarting".to_owned(), show),

@@ -128,7 +128,7 @@ fn regression_a_condition_excuses_a_job_but_not_a_server() {
         [("job", skipped.clone()), ("web", skipped)]
     };
     assert_eq!(watch.at(0, both()), "web Starting, restart web");
-    assert_eq!(watch.at(5, both()), "web Down, restart web");
+    assert_eq!(watch.at(5, both()), "web Skipped, restart web");
 }
 
 #[test]
@@ -277,12 +277,12 @@ fn regression_a_script_that_has_lost_its_daemon_is_reported() {
     for second in [90, 150] {
         watch.at(second, [("worker", active("a", &[]))]);
     }
-    assert_eq!(watch.at(160, [("worker", empty("a"))]), "worker Ended");
-    assert_eq!(watch.at(170, [("worker", empty("b"))]), "worker Ended");
+    assert_eq!(watch.at(160, [("worker", empty("a"))]), "worker Vacant");
+    assert_eq!(watch.at(170, [("worker", empty("b"))]), "worker Vacant");
     // A failover keeps only the record.
     watch.histories.clear();
     assert_eq!(watch.at(180, [("worker", active("c", &[]))]), "");
-    assert_eq!(watch.at(190, [("worker", empty("c"))]), "worker Ended");
+    assert_eq!(watch.at(190, [("worker", empty("c"))]), "worker Vacant");
     assert_eq!(watch.at(200, [("worker", state(State::Stopped))]), "");
 }
 
@@ -296,7 +296,7 @@ fn a_guessed_daemon_is_expected_only_until_the_next_start() {
         };
         watch.at(second, [("vendor", guessed)]);
     }
-    for (second, invocation, expected) in [(70, "a", "vendor Ended"), (80, "b", "")] {
+    for (second, invocation, expected) in [(70, "a", "vendor Vacant"), (80, "b", "")] {
         let vacant = Seen {
             is_vacant: true,
             ..active(invocation, &[])
@@ -307,7 +307,7 @@ fn a_guessed_daemon_is_expected_only_until_the_next_start() {
 
 #[test]
 fn a_known_daemon_is_missed_only_if_no_session_may_hold_it() {
-    for (is_uncertain, expected) in [(true, ""), (false, "vendor Ended")] {
+    for (is_uncertain, expected) in [(true, ""), (false, "vendor Vacant")] {
         let mut watch = Watch::new();
         for second in [0, 60] {
             watch.at(second, [("vendor", active("a", &[]))]);
