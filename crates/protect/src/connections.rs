@@ -11,11 +11,12 @@ use crate::systemd::is_among;
 
 /// Each server has its own relay for mail, resolver, clock and log.
 const PORTS_OF_SERVER: [u16; 4] = [25, 53, 123, 514];
-/// Libraries of the system ask these for accounts, names and IDs.
-const SERVICES_OF_SERVER: [&str; 6] = [
+/// Libraries of the system ask these for accounts, names and IDs, and `sendmail` passes them its messages.
+const SERVICES_OF_SERVER: [&str; 7] = [
     "avahi-daemon.service",
     "nscd.service",
     "nslcd.service",
+    "opensmtpd.service",
     "unscd.service",
     "uuidd.service",
     "winbind.service",
