@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 /// An open file, socket or pipe of a process.
@@ -20,6 +21,8 @@ pub struct Opening {
     pub mount: u64,
     /// It was opened for writing.
     pub is_writable: bool,
+    /// Each write goes to the end of the file.
+    pub is_appending: bool,
 }
 
 /// A file in the memory of a process.
@@ -92,6 +95,7 @@ pub fn opening(process: u32, number: u32) -> io::Result<Option<Opening>> {
     Ok(fields.map(|(mount, flags)| Opening {
         mount,
         is_writable: flags & 0b11 != 0,
+        is_appending: flags & u64::from(OFlags::APPEND.bits()) != 0,
     }))
 }
 

@@ -167,6 +167,14 @@ impl Process {
             .collect()
     }
 
+    /// The files that it has open for appending.
+    pub(crate) fn logs(&self) -> impl Iterator<Item = PathBuf> + use<> {
+        let appending = self.descriptors().filter(
+            |descriptor| matches!(descriptor.opening(), Ok(Some(opening)) if opening.is_appending),
+        );
+        appending.map(|descriptor| descriptor.target)
+    }
+
     /// Whether it has `file` open for writing, and mounted alone.
     pub(crate) fn can_write_to(&self, file: &Path) -> bool {
         let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));

@@ -213,12 +213,17 @@ impl AdoptSystem {
             .former()
             .write_drop_ins(&blocked)?;
         stop(&census, &conversion.dependents)?;
+        // The host may have opened a log since the plan. It would write beneath the mirror if that file were renamed.
+        let open = BTreeSet::from_iter(processes::all().iter().flat_map(Process::used));
+        let moves = &mut conversion.files.moves;
+        moves.retain(|path| !open.contains(path) || path.is_dir());
+        conversion.advance(Stage::Moving)?;
         // SSH still runs, and what it received at that address after the copy would be missing in the system.
         if conversion.lan.is_configured {
             conversion.lan.remove(address)?;
         }
         conversion.copied_unix_s = await_next_second();
-        let mut mounts = conversion.files.copy()?;
+        let mut mounts = conversion.files.copy_again()?;
         mounts
             .binds
             .retain(|(_, point, _)| !tree::is_below(point, &conversion.files.left));

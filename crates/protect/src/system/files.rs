@@ -1,36 +1,26 @@
-//! Decides where the files of a server go, and takes them there and back.
-//!
-//! The host keeps a working system, so most files are copied. The largest directories are renamed, because the stop must not last longer
-//! with more data.
+//! Takes the files of a server into its system, and back.
 
-use std::ffi::OsStr;
+mod mounts;
+mod rsync;
+mod selection;
+
 use std::fs::{self, File, Metadata};
-use std::io::{Seek as _, Write as _};
-use std::os::unix::ffi::OsStrExt as _;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use mountinfo::Mount;
-use program::Program;
-use rustix::fs::{MemfdFlags, OFlags, RenameFlags, memfd_create, renameat_with};
+use rustix::fs::{OFlags, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::mounts::Mounts;
+use self::rsync::{rsync, rules};
+use self::selection::LOGS;
+pub(super) use self::selection::{Entry, Uses};
 use super::FILES;
-use super::units::is_share;
 use crate::error::{Context as _, Error, Result};
 use crate::flags::Flagged;
-use crate::paths::is_local_disk;
 use crate::tree;
-
-/// The most that is copied although it could be renamed. It may all change before the stop, and is then copied again.
-const COPIED_WEIGHT_MAX: u64 = 512 << 20;
-/// Comparing a file takes about as long as copying this many bytes.
-const FILE_WEIGHT: u64 = 16 << 10;
-/// rsync compares each name with each of them.
-const MOVES_MAX: usize = 2000;
-const COPY_DEADLINE: Duration = Duration::from_secs(24 * 3600);
 
 /// The container gets its own.
 pub(super) const VOLATILE: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/tmp"];
@@ -40,109 +30,8 @@ const OF_SIDEKICK: [&str; 3] = [
     "/var/lib/sidekick",
     "/var/lib/sidekick-console",
 ];
-/// Rules of rsync for the other files of Sidekick, wherever they are.
-const PATTERNS_OF_SIDEKICK: [&str; 3] = [
-    module::System::PARENT,
-    crate::guard::FILE_NAME,
-    "sidekick-system-*.service*",
-];
-/// These hold directories of both the host and its applications.
-const SHARED: &str = "/home /opt /root /srv /usr /usr/local /var /var/cache /var/lib /var/spool";
-/// The host needs what is in these, except in `/usr/local`.
-const OF_HOST: &str = "/bin /boot /efi /etc /lib /lib32 /lib64 /sbin /snap /usr /var/cache/apt /var/cache/debconf /var/cache/dnf \
-    /var/lib/apt /var/lib/dkms /var/lib/dnf /var/lib/dpkg /var/lib/rpm /var/lib/selinux /var/lib/snapd /var/lib/sss /var/lib/systemd \
-    /var/log /var/tmp";
-const OF_HOST_IN_LOCAL: [&str; 6] = ["bin", "etc", "lib", "lib64", "libexec", "sbin"];
-
-/// What becomes of the mounted file systems.
-#[derive(Debug, Default, PartialEq)]
-pub(super) struct Mounts {
-    /// The mount points of those that get a replicated directory, beginning with `/`.
-    pub(super) volumes: Vec<PathBuf>,
-    /// Those of file systems that only the host writes to. Their files become part of the volume above.
-    merged: Vec<PathBuf>,
-    /// Those of all others.
-    pub(super) skipped: Vec<PathBuf>,
-    /// Those of the skipped ones that a container engine removes when it stops.
-    passing: Vec<PathBuf>,
-    /// Those of the skipped ones that have files: shares, and disks that cannot hold a mirror.
-    pub(super) foreign: Vec<PathBuf>,
-    /// The source and the mount point of each skipped one that shows a part of another, and whether it is writable.
-    pub(super) binds: Vec<(PathBuf, PathBuf, bool)>,
-}
-
-impl Mounts {
-    pub(super) fn of(table: &[Mount]) -> Mounts {
-        let mut visible = Vec::from_iter(table.iter().filter(|mount| {
-            let is_top = tree::mount_of(&mount.point, table).is_some_and(|top| top.id == mount.id);
-            is_top
-                && !is_on_itself(mount, table)
-                && !VOLATILE.iter().any(|top| mount.point.starts_with(top))
-        }));
-        visible.sort_by_key(|mount| {
-            (
-                mount.root.components().count() > 1 && mount.point.parent().is_some(),
-                &mount.point,
-            )
-        });
-        let (mut mounts, mut taken) = (Mounts::default(), Vec::<&Mount>::new());
-        for mount in visible {
-            let point = mount.point.clone();
-            let is_alias = taken.iter().any(|other| {
-                other.device == mount.device
-                    && (mount.root.starts_with(&other.root) || other.root.starts_with(&mount.root))
-            });
-            let is_disk = is_local_disk(&mount.kind)
-                || mount.kind != "squashfs" && mount.source.starts_with("/dev/");
-            let is_of_boot = point == Path::new("/usr")
-                || ["/boot", "/efi"].iter().any(|top| point.starts_with(top));
-            if point.parent().is_none() {
-                mounts.volumes.push(point);
-            } else if is_alias || !is_disk || mount.kind == "overlay" && !is_of_boot {
-                let is_passing =
-                    ["overlay", "nsfs"].contains(&mount.kind.as_str()) || mount.source == "shm";
-                mounts.passing.extend(is_passing.then(|| point.clone()));
-                mounts
-                    .foreign
-                    .extend(is_share(&mount.kind).then(|| point.clone()));
-                let source = taken
-                    .iter()
-                    .filter(|other| other.device == mount.device)
-                    .find_map(|other| {
-                        Some(other.point.join(mount.root.strip_prefix(&other.root).ok()?))
-                    });
-                mounts
-                    .binds
-                    .extend(source.map(|source| (source, point.clone(), mount.is_writable)));
-                mounts.skipped.push(point);
-                continue;
-            } else if is_of_boot || !mount.is_writable {
-                mounts.merged.push(point);
-            } else if is_local_disk(&mount.kind) {
-                mounts.volumes.push(point);
-            } else {
-                mounts.foreign.push(point.clone());
-                mounts.skipped.push(point);
-            }
-            taken.push(mount);
-        }
-        mounts.volumes.sort();
-        mounts
-    }
-}
-
-/// Whether `mount` shows the very directory that it covers, as a container engine's storage does.
-fn is_on_itself(mount: &Mount, table: &[Mount]) -> bool {
-    let outer = mount
-        .point
-        .parent()
-        .and_then(|parent| tree::mount_of(parent, table));
-    outer.is_some_and(|outer| {
-        let inside = mount.point.strip_prefix(&outer.point);
-        outer.device == mount.device
-            && inside.is_ok_and(|inside| outer.root.join(inside) == mount.root)
-    })
-}
+/// Ends the name of what an undo has found in the place of a renamed file.
+const SAVED: &str = "sidekick-saved";
 
 /// The files of one server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -154,104 +43,14 @@ pub(super) struct Files {
     pub(super) left: Vec<PathBuf>,
     /// These are renamed.
     pub(super) moves: Vec<PathBuf>,
+    /// Large files to which the host keeps appending. The stop copies only their ends.
+    #[serde(skip)]
+    pub(super) logs: Vec<PathBuf>,
     #[serde(default)]
     pub(super) flagged: Vec<Flagged>,
 }
 
-/// A file or directory that is either renamed or copied as a whole.
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) path: PathBuf,
-    pub(super) bytes: u64,
-    count: u64,
-    is_movable: bool,
-}
-
-impl Entry {
-    fn weight(&self) -> u64 {
-        self.bytes + self.count * FILE_WEIGHT
-    }
-}
-
-/// The paths that the processes of the host use, and will still use after the stop.
-#[derive(Default)]
-pub(super) struct Uses {
-    /// A service may also need the files around the ones that it has open.
-    pub(super) of_services: Vec<PathBuf>,
-    pub(super) of_sessions: Vec<PathBuf>,
-}
-
 impl Files {
-    /// `local` are paths that the operator leaves with the host. Also returns everything that the system gets, with its size.
-    pub(super) fn measure(
-        module: &str,
-        local: &[PathBuf],
-        mounts: &Mounts,
-        uses: &Uses,
-    ) -> Result<(Files, Vec<Entry>)> {
-        let mut files = Files {
-            module: module.to_owned(),
-            volumes: mounts.volumes.clone(),
-            left: [local, &backing_files()].concat(),
-            moves: Vec::new(),
-            flagged: Vec::new(),
-        };
-        let skipped = files.skipped(mounts);
-        let lasting = skipped.iter().filter(|path| !mounts.passing.contains(path));
-        let fixed = Vec::from_iter(
-            lasting
-                .chain(&mounts.volumes)
-                .chain(&mounts.merged)
-                .chain(&uses.of_sessions),
-        );
-        let is_skipped = |path: &Path| {
-            path.ends_with(module::System::PARENT)
-                || skipped
-                    .iter()
-                    .chain(&mounts.volumes)
-                    .any(|other| other == path)
-        };
-        let (mut entries, mut open) = (Vec::new(), mounts.volumes.clone());
-        open.retain(|volume| !tree::is_below(volume, local));
-        files.volumes.clone_from(&open);
-        while let Some(directory) = open.pop() {
-            for path in tree::children(&directory)
-                .into_iter()
-                .filter(|path| !is_skipped(path))
-            {
-                let is_fixed = fixed.iter().any(|other| other.starts_with(&path));
-                let is_hosts = is_of_host(&path) || tree::is_below(&path, &mounts.merged);
-                if (is_shared(&path) || is_fixed && !is_hosts)
-                    && let Ok(metadata) = path.symlink_metadata()
-                    && metadata.is_dir()
-                {
-                    files.flagged.extend(Flagged::of(&path, &metadata));
-                    open.push(path);
-                    continue;
-                }
-                let is_used = uses.of_services.iter().any(|used| used.starts_with(&path));
-                let is_movable = !is_hosts && !is_fixed && !is_used && path.to_str().is_some();
-                let (mut bytes, mut count) = (0, 0);
-                tree::walk(&path, is_skipped, |below, metadata| {
-                    files.flagged.extend(Flagged::of(below, metadata));
-                    (bytes, count) = (bytes + metadata.blocks() * 512, count + 1);
-                    Ok(())
-                })?;
-                entries.push(Entry {
-                    path,
-                    bytes,
-                    count,
-                    is_movable,
-                });
-            }
-        }
-        // An undo could not change those of a read-only file system.
-        let is_merged = |file: &Flagged| tree::is_below(&file.path, &mounts.merged);
-        files.flagged.retain(|file| !is_merged(file));
-        files.moves = choose_moves(&entries);
-        Ok((files, entries))
-    }
-
     fn skipped(&self, mounts: &Mounts) -> Vec<PathBuf> {
         let fixed = VOLATILE.iter().chain(&OF_SIDEKICK).map(PathBuf::from);
         fixed
@@ -277,8 +76,21 @@ impl Files {
     }
 
     /// Makes the system's files equal to the host's, except those to be renamed. Once they are renamed, this would delete them.
-    /// Returns the mounts that it has left out.
-    pub(super) fn copy(&self) -> Result<Mounts> {
+    pub(super) fn copy(&self) -> Result<()> {
+        self.copy_except(&[]).map(drop)
+    }
+
+    /// Brings the copy that [`Files::copy`] has made up to date. Returns the mounts that it has left out.
+    pub(super) fn copy_again(&self) -> Result<Mounts> {
+        // A log that was rotated meanwhile is copied like any file.
+        let is_complete = |log: &&PathBuf| append_rest(log, &self.inside(log)).unwrap_or(false);
+        self.copy_except(&Vec::from_iter(
+            self.logs.iter().filter(is_complete).cloned(),
+        ))
+    }
+
+    /// Leaves the copies of the files `complete` as they are.
+    fn copy_except(&self, complete: &[PathBuf]) -> Result<Mounts> {
         let mounts = Mounts::of(&tree::mounts()?);
         let skipped = self.skipped(&mounts);
         for volume in &self.volumes {
@@ -286,7 +98,7 @@ impl Files {
             let excluded = skipped.iter().chain(&self.volumes).chain(&self.moves);
             rsync(
                 [volume, &self.inside(volume)],
-                &rules(volume, excluded),
+                &rules(volume, excluded, complete),
                 &["--delete-excluded"],
             )?;
         }
@@ -295,10 +107,11 @@ impl Files {
 
     /// Removes the copies of the files that were modified since `unix_s`. A later write through a mapping may not change their time again.
     pub(super) fn forget_modified_since(&self, unix_s: i64) -> Result<()> {
+        let logs = Vec::from_iter(self.logs.iter().map(|log| self.inside(log)));
         self.volumes.iter().try_for_each(|volume| {
             tree::walk(
                 &self.inside(volume),
-                |_| false,
+                |path| logs.iter().any(|log| log == path),
                 |path, metadata| match metadata.is_file() && metadata.mtime() >= unix_s {
                     true => fs::remove_file(path).at("remove", path),
                     false => Ok(()),
@@ -334,6 +147,9 @@ impl Files {
         let move_one = |path: &PathBuf| match rename(path, &self.inside(path)) {
             // Its service has removed it at the stop.
             Err(Errno::NOENT) if !path.exists() => Ok(()),
+            Ok(()) if path.starts_with(LOGS) => {
+                leave_empty(path, &self.inside(path)).at("create", path)
+            }
             result => result.at("rename", path),
         };
         self.without_flags(
@@ -357,8 +173,19 @@ impl Files {
                 return Ok(());
             }
             // A boot of the host may have created it again.
-            if path.symlink_metadata().is_ok() && fs::remove_dir(path).is_err() {
-                let aside = PathBuf::from(format!("{}.sidekick-saved", path.display()));
+            let remove_empty = |found: Metadata| match found.is_file() && found.len() == 0 {
+                true => fs::remove_file(path),
+                false => fs::remove_dir(path),
+            };
+            if path
+                .symlink_metadata()
+                .is_ok_and(|found| remove_empty(found).is_err())
+            {
+                let mut aside = path.with_added_extension(SAVED);
+                // An earlier undo may have taken that name.
+                while aside.symlink_metadata().is_ok() {
+                    aside.add_extension(SAVED);
+                }
                 rename(path, &aside).at("rename", path)?;
             }
             rename(&self.inside(path), path).at("rename", self.inside(path))
@@ -409,7 +236,7 @@ impl Files {
             let copy = || {
                 rsync(
                     [&self.inside(volume), volume],
-                    &rules(volume, skipped.iter().chain(&changed)),
+                    &rules(volume, skipped.iter().chain(&changed), &[]),
                     if is_repeated { &["--checksum"] } else { &[] },
                 )
             };
@@ -423,6 +250,39 @@ impl Files {
             let directory = File::open(volume).at("open", volume)?;
             rustix::fs::syncfs(directory).at("sync", volume)
         })
+    }
+}
+
+/// Extends `copy` to the present end of `log`. Returns `false` unless `log` still has the last bytes of `copy` at their place.
+fn append_rest(log: &Path, copy: &Path) -> io::Result<bool> {
+    const COMPARED_BYTES: i64 = 64 << 10;
+    let mut source = tree::open(log, OFlags::NONBLOCK)?;
+    let mut target = tree::open(copy, OFlags::RDWR | OFlags::NONBLOCK)?;
+    source.seek(SeekFrom::Start(
+        target.seek(SeekFrom::End(-COMPARED_BYTES))?,
+    ))?;
+    let [mut theirs, mut ours] = [(); 2].map(|()| vec![0; COMPARED_BYTES as usize]);
+    source.read_exact(&mut theirs)?;
+    target.read_exact(&mut ours)?;
+    if theirs == ours {
+        let modified = source.metadata()?.modified()?;
+        io::copy(&mut source, &mut target)?;
+        // An undo would otherwise replace the host's file, which is open.
+        target.set_modified(modified)?;
+    }
+    Ok(theirs == ours)
+}
+
+/// Creates an empty file at `path` with the owner and the mode of `model`. A service such as fail2ban does not start without its logs.
+fn leave_empty(path: &Path, model: &Path) -> io::Result<()> {
+    let model = model.symlink_metadata()?;
+    match tree::open(path, OFlags::CREATE | OFlags::EXCL) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        file => {
+            let file = file?;
+            std::os::unix::fs::fchown(&file, Some(model.uid()), Some(model.gid()))?;
+            file.set_permissions(model.permissions())
+        }
     }
 }
 
@@ -441,52 +301,6 @@ fn require_own(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-fn is_shared(path: &Path) -> bool {
-    SHARED.split(' ').any(|top| path == Path::new(top)) || path.parent() == Some("/home".as_ref())
-}
-
-fn is_of_host(path: &Path) -> bool {
-    match path.strip_prefix("/usr/local") {
-        Ok(rest) => OF_HOST_IN_LOCAL.iter().any(|top| rest.starts_with(top)),
-        Err(_) => {
-            OF_HOST.split(' ').any(|top| path.starts_with(top))
-                || [".ssh", "lost+found"]
-                    .iter()
-                    .any(|name| path.ends_with(name))
-        }
-    }
-}
-
-/// The heaviest entries, until the rest is light enough.
-fn choose_moves(entries: &[Entry]) -> Vec<PathBuf> {
-    let mut movable = Vec::from_iter(entries.iter().filter(|entry| entry.is_movable));
-    movable.sort_by_key(|entry| std::cmp::Reverse(entry.weight()));
-    let mut rest: u64 = movable.iter().map(|entry| entry.weight()).sum();
-    let heavy = movable.into_iter().take(MOVES_MAX).take_while(|entry| {
-        let is_needed = rest > COPIED_WEIGHT_MAX;
-        rest -= entry.weight();
-        is_needed
-    });
-    heavy.map(|entry| entry.path.clone()).collect()
-}
-
-/// The files that the kernel uses for swapping, or as loop devices.
-fn backing_files() -> Vec<PathBuf> {
-    let swaps = fs::read_to_string("/proc/swaps").unwrap_or_default();
-    let swaps = swaps
-        .lines()
-        .skip(1)
-        .filter_map(|line| line.split_whitespace().next());
-    let devices = tree::children("/sys/block".as_ref());
-    let images = devices
-        .iter()
-        .filter_map(|device| fs::read_to_string(device.join("loop/backing_file")).ok());
-    swaps
-        .map(|name| mountinfo::unescape(name.as_bytes()))
-        .chain(images.map(|image| image.trim_end().into()))
-        .collect()
-}
-
 /// Follows no symbolic link, because a user may own a directory on either path.
 fn rename(from: &Path, to: &Path) -> rustix::io::Result<()> {
     let parent = |path| {
@@ -500,59 +314,6 @@ fn rename(from: &Path, to: &Path) -> rustix::io::Result<()> {
         tree::name(to),
         RenameFlags::NOREPLACE,
     )
-}
-
-/// The input of rsync that leaves out those `paths` that are below `volume`.
-fn rules<'a>(volume: &Path, paths: impl Iterator<Item = &'a PathBuf>) -> Vec<u8> {
-    let mut rules = Vec::from_iter(
-        PATTERNS_OF_SIDEKICK
-            .iter()
-            .flat_map(|pattern| pattern.bytes().chain([0])),
-    );
-    let below = paths.filter_map(|path| path.strip_prefix(volume).ok());
-    for name in below
-        .map(Path::as_os_str)
-        .filter(|name| !name.is_empty())
-        .map(OsStr::as_bytes)
-    {
-        // A backslash escapes only in a rule that has a wildcard.
-        let has_wildcard = name.iter().any(|byte| b"*?[".contains(byte));
-        rules.push(b'/');
-        for byte in name {
-            rules.extend((has_wildcard && b"*?[\\".contains(byte)).then_some(b'\\'));
-            rules.push(*byte);
-        }
-        rules.push(0);
-    }
-    rules
-}
-
-fn rsync([from, to]: [&Path; 2], rules: &[u8], options: &[&str]) -> Result<()> {
-    /// Files have vanished during the copy.
-    const VANISHED: i32 = 24;
-    let input = || {
-        let mut file = File::from(memfd_create("rules", MemfdFlags::CLOEXEC)?);
-        file.write_all(rules)?;
-        file.rewind().map(|()| file)
-    };
-    let input = input().at("prepare the copy of", from)?;
-    Program::new(
-        "rsync",
-        &[
-            "-aHAXS",
-            "--numeric-ids",
-            "--delete",
-            "--from0",
-            "--exclude-from=-",
-        ],
-    )
-    .args(options)
-    .args([from.join(""), to.join("")])
-    .with(|command| command.stdin(input))
-    .within(COPY_DEADLINE)
-    .expecting(&[0, VANISHED])
-    .run()?;
-    Ok(())
 }
 
 #[cfg(test)]

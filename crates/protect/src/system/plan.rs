@@ -14,7 +14,7 @@ use super::network::{self, Lan};
 use super::runtime::{self, CheckSystemHost};
 use super::sessions::{is_scope_of_service, listens_for_others};
 use super::subject::Subject;
-use super::units::{Census, Place, is_tracked};
+use super::units::{Census, Place, is_common, is_tracked};
 use super::{containers, dependents, firewall};
 use crate::processes::{self, Process};
 use crate::systemd::Unit;
@@ -131,15 +131,13 @@ impl PlanSystem {
                 .find(|entry| entry.path == *top)
                 .map_or(0, |entry| entry.bytes)
         };
-        let mut copied = Vec::new();
+        let (mut copied, moves) = (Vec::new(), BTreeSet::from_iter(&files.moves));
         for volume in &files.volumes {
             let own = server
                 .entries
                 .iter()
                 .filter(|entry| files.volume_of(&entry.path) == volume);
-            let not_moved = own
-                .clone()
-                .filter(|entry| !files.moves.contains(&entry.path));
+            let not_moved = own.clone().filter(|entry| !moves.contains(&entry.path));
             copied.push((
                 files.directory(volume),
                 not_moved.map(|entry| entry.bytes).sum(),
@@ -306,15 +304,17 @@ impl Server {
                 .filter(|(unit, _)| unit.get("Transient") != "yes");
             if is_moving(&process, &census) {
                 require_no_device(&process)?;
-            } else if service.is_some() || process.id == 1 {
-                uses.of_services.extend(
-                    process
-                        .used()
-                        .filter(|_| !process.unit.starts_with("sidekick")),
-                );
-            } else {
+                let written = process.written().into_iter();
+                uses.data.extend(written.map(|(path, _)| path));
+            } else if service.is_none() && process.id != 1 {
                 require_no_port(&process)?;
-                uses.of_sessions.extend(process.used());
+                uses.in_place.extend(process.used());
+            } else if !process.unit.starts_with("sidekick") {
+                match service.is_none_or(|(unit, _)| is_common(unit)) {
+                    true => uses.in_place.extend(process.used()),
+                    false => uses.with_surroundings.extend(process.used()),
+                }
+                uses.logs.extend(process.logs());
             }
         }
         let mounts = Mounts::of(&tree::mounts()?);
@@ -369,6 +369,7 @@ impl Server {
         {
             risks.push("the host still accepts its present SSH logins, and files that they upload there do not reach the system".to_owned());
         }
+        risks.extend(self.files.describe_long_stop(&self.entries));
         risks.extend(self.optional_duties.iter().map(Duty::describe_risk));
         let further = self.lan.further_addresses(address)?;
         if !further.is_empty() {

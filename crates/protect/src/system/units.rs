@@ -139,7 +139,7 @@ impl Census {
             let is_share = unit.id().ends_with(".mount") && is_share(unit.get("Type"));
             let is_needed = match place {
                 Place::System => !is_on_demand(unit),
-                Place::Both => is_share || is_listed(unit, OF_BOTH) && unit.is_enabled(),
+                Place::Both => is_share || is_common(unit) && unit.is_enabled(),
                 Place::Host => false,
             };
             is_needed && unit.is_active() && is_tracked(unit)
@@ -202,6 +202,11 @@ pub(super) fn has_ended_by_itself(unit: &Unit, has_started_last: impl Fn() -> bo
         }
 }
 
+/// Whether every server has such a unit, so that its files are not those of an application.
+pub(super) fn is_common(unit: &Unit) -> bool {
+    is_listed(unit, OF_BOTH)
+}
+
 /// Whether D-Bus starts it whenever it is needed.
 pub(super) fn is_on_demand(unit: &Unit) -> bool {
     unit.get("Type") == "dbus" && !unit.is_enabled()
@@ -233,7 +238,7 @@ fn place_of(unit: &Unit, definition: &str, without: &[String]) -> Place {
     if is_left_out || is_masked || is_listed(unit, OF_HOST) || avoids_containers && !is_early {
         Place::Host
     } else if is_early
-        || is_listed(unit, OF_BOTH)
+        || is_common(unit)
         || unit.get("Transient") == "yes"
         || unit.id().ends_with(".mount")
     {

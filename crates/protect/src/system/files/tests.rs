@@ -1,3 +1,7 @@
+use std::collections::BTreeSet;
+
+use program::Program;
+
 use super::*;
 
 const TABLE: &str = "1 0 8:1 /@ / rw - btrfs /dev/sda1 rw
@@ -17,7 +21,7 @@ const TABLE: &str = "1 0 8:1 /@ / rw - btrfs /dev/sda1 rw
 15 6 8:16 /storage /srv/data/storage rw - xfs /dev/sdb rw
 ";
 
-fn paths(text: &str) -> Vec<PathBuf> {
+pub(super) fn paths(text: &str) -> Vec<PathBuf> {
     text.split(' ').map(PathBuf::from).collect()
 }
 
@@ -40,38 +44,6 @@ fn each_local_disk_gets_one_directory() {
     );
 }
 
-#[test]
-fn the_heaviest_entries_are_renamed_until_the_rest_is_light() {
-    let entry = |path: &str, mebibytes: u64, count, is_movable| Entry {
-        path: path.into(),
-        bytes: mebibytes << 20,
-        count,
-        is_movable,
-    };
-    let entries = [
-        entry("/srv/small", 300, 1, true),
-        entry("/usr/lib", 9000, 1, false),
-        entry("/var/lib/db", 5000, 1, true),
-        entry("/var/mail", 10, 100_000, true),
-        entry("/opt/medium", 400, 1, true),
-    ];
-    assert_eq!(
-        choose_moves(&entries),
-        paths("/var/lib/db /var/mail /opt/medium")
-    );
-    assert_eq!(choose_moves(&entries[..2]), Vec::<PathBuf>::new());
-}
-
-#[test]
-fn the_host_keeps_its_programs_and_logins() {
-    for path in paths("/usr/lib /usr/local/bin /var/lib/dpkg /home/ada/.ssh /var/log/journal") {
-        assert!(is_of_host(&path), "{path:?}");
-    }
-    for path in paths("/usr/local/mysql /var/lib/dpkg-mirror /home/ada/.local /library") {
-        assert!(!is_of_host(&path), "{path:?}");
-    }
-}
-
 /// Goal: an undone conversion loses no write of the system or the host, whatever the names of the files.
 #[test]
 #[ignore = "needs rsync"]
@@ -90,6 +62,7 @@ fn an_undo_returns_what_the_system_has_changed() {
         volumes: vec![volume.clone()],
         left: vec![volume.join("swap")],
         moves: vec![volume.join("d[b]"), volume.join(r"a\b")],
+        logs: Vec::new(),
         flagged: Vec::new(),
     };
     fs::create_dir_all(files.directory(&volume)).unwrap();
@@ -168,4 +141,66 @@ fn regression_flags_reach_the_system_and_return_with_an_undo() {
     assert_eq!(inside, "a i a i\n");
     let stored = rustix::fs::getxattr(&moved, attribute, &mut [0; 2][..]);
     assert_eq!(stored, Err(Errno::NODATA));
+}
+
+/// Goal: no large file is copied during the stop, although the host uses the directories around it.
+#[test]
+#[ignore = "needs root and rsync"]
+fn regression_the_stop_does_not_grow_with_files_beside_those_of_the_host() {
+    needs::root();
+    needs::programs(&["rsync"]);
+    let place = tempfile::tempdir_in("/var/lib").unwrap();
+    let volume = place.path().to_owned();
+    let sh = |directory: &Path, script: &str| {
+        let program =
+            Program::new("sh", &["-euc", script]).with(|command| command.current_dir(directory));
+        program.run().unwrap()
+    };
+    sh(
+        &volume,
+        "mkdir -p shop/log shop/pictures agent; touch agent/program agent/settings
+        for f in shop/pictures/all agent/table; do fallocate -l 520M $f; done
+        yes | head -c 64M | tee shop/log/growing >shop/log/rotated",
+    );
+    let at = |names| BTreeSet::from_iter(paths(names).iter().map(|name| volume.join(name)));
+    let uses = Uses {
+        in_place: at("shop/log/growing shop/log/rotated"),
+        logs: at("shop/log/growing shop/log/rotated"),
+        with_surroundings: at("agent/program"),
+        data: at("agent/table"),
+    };
+    let mounts = Mounts {
+        volumes: vec![volume.clone()],
+        ..Mounts::default()
+    };
+    let (files, _) = Files::measure("shop", &[], &mounts, &uses).unwrap();
+    assert_eq!(
+        BTreeSet::from_iter(files.moves.clone()),
+        at("agent/table shop/pictures")
+    );
+
+    fs::create_dir_all(files.directory(&volume)).unwrap();
+    files.copy().unwrap();
+    files.forget_modified_since(0).unwrap();
+    let inside = files.inside(&volume);
+    let first_copy = File::open(inside.join("shop/log/growing")).unwrap();
+    sh(
+        &volume,
+        "echo more >>shop/log/growing; yes n | head -c 65M >shop/log/rotated",
+    );
+    files.copy_again().unwrap();
+    assert_eq!(first_copy.metadata().unwrap().nlink(), 1);
+    sh(
+        &volume,
+        "diff -r shop/log sidekick-systems/shop/files/shop/log",
+    );
+    files.move_in().unwrap();
+    assert_eq!(
+        sh(&volume, "echo agent/*"),
+        "agent/program agent/settings\n"
+    );
+    assert_eq!(
+        sh(&inside, "echo agent/* shop/*"),
+        "agent/program agent/settings agent/table shop/log shop/pictures\n"
+    );
 }
