@@ -5,10 +5,13 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use open_files::Descriptor;
 use procfs_core::net::{TcpNetEntries, TcpNetEntry, TcpState, UdpNetEntries};
-use procfs_core::{ExplicitSystemInfo, FromReadSI};
+use procfs_core::process::Stat;
+use procfs_core::{ExplicitSystemInfo, FromRead as _, FromReadSI};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::systemd::is_among;
 use crate::{Error, Result, tree};
@@ -113,6 +116,20 @@ impl Process {
             .flat_map(str::split_whitespace)
             .filter_map(|it| it.parse().ok())
             .collect()
+    }
+
+    /// The ID of its parent, and how long it has run.
+    pub(crate) fn parent_and_age(&self) -> Option<(u32, Duration)> {
+        let stat = Stat::from_read(self.read("stat").as_bytes()).ok()?;
+        let started_ms = stat.starttime * 1000 / rustix::param::clock_ticks_per_second();
+        let uptime = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
+        let age = uptime.saturating_sub(Duration::from_millis(started_ms));
+        (stat.state != 'Z').then_some((stat.ppid.cast_unsigned(), age))
+    }
+
+    /// How many nanoseconds its timers may be late.
+    pub(crate) fn timer_slack_ns(&self) -> Option<u32> {
+        self.read("timerslack_ns").trim().parse().ok()
     }
 
     /// Its mapped files, and whether each is a shared mapping that it can write to.

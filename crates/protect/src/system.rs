@@ -11,6 +11,7 @@ pub(crate) mod network;
 pub mod observation;
 pub mod plan;
 mod ports;
+mod programs;
 pub mod runtime;
 mod services;
 mod sessions;

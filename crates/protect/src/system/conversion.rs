@@ -6,7 +6,7 @@
 mod proof;
 mod release;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -22,9 +22,10 @@ pub use self::proof::ProveSystem;
 pub use self::release::ReleaseSystem;
 use super::files::{Files, Mounts, VOLATILE};
 use super::firewall::Duty;
-use super::health::{Expectation, Record};
+use super::health::{Expectation, GRACE, Record};
 use super::network::Lan;
 use super::plan::{Exceptions, Server, is_moving};
+use super::programs::{Daemons, Programs};
 use super::runtime::{self, BOOT_SCRIPT, Inside};
 use super::services::Services;
 use super::units::{self, Census, Place};
@@ -79,6 +80,9 @@ pub(super) struct Conversion {
     /// Those of both lists that must have processes there.
     #[serde(default)]
     daemons: BTreeSet<String>,
+    /// The daemons that their scripts must start there.
+    #[serde(default)]
+    programs: BTreeMap<String, Programs>,
     /// What the firewall must do there.
     #[serde(default)]
     firewall: BTreeSet<Duty>,
@@ -113,6 +117,7 @@ impl Conversion {
         let names = self.expected.iter().chain(&self.dependents);
         let expect = |name| Expectation {
             is_daemon: self.daemons.contains(name),
+            programs: self.programs.get(name).cloned().unwrap_or_default(),
             ..Expectation::default()
         };
         names.map(|name| (name.clone(), expect(name))).collect()
@@ -181,13 +186,14 @@ impl AdoptSystem {
             expected: Vec::new(),
             dependents: Vec::new(),
             daemons: BTreeSet::new(),
+            programs: BTreeMap::new(),
             firewall,
             directories: Vec::new(),
             profile: Profile::default(),
             copied_unix_s: 0,
         };
         conversion.advance(Stage::Moving)?;
-        let (earlier, earlier_daemons) = (profile(&census), units_with_processes()?);
+        let (earlier, (earlier_daemons, _)) = (profile(&census), units_with_processes()?);
         // File times lag the clock by a tick. After the sync, each write through a mapping changes one.
         let began_unix_s = now_unix_s() - 1;
         files.sync()?;
@@ -201,7 +207,8 @@ impl AdoptSystem {
             .filter(|unit| unit.is_active() || unit.state() == "activating");
         conversion.stopped = active.map(|unit| unit.id().to_owned()).collect();
         conversion.expected = census.expected();
-        conversion.daemons = &units_with_processes()? & &earlier_daemons;
+        let (daemons, programs) = units_with_processes()?;
+        (conversion.daemons, conversion.programs) = (&daemons & &earlier_daemons, programs);
         conversion.profile = profile(&census).common(&earlier);
         conversion.files = files;
         conversion.advance(Stage::Moving)?;
@@ -247,10 +254,19 @@ fn await_next_second() -> i64 {
     second()
 }
 
-fn units_with_processes() -> Result<BTreeSet<String>> {
-    let services = Services::list(&Inside::host(), &Record::new())?;
-    let occupancy = services.name_processes(Path::new("/"), &mut processes::all());
-    Ok(occupancy.certain)
+/// Also returns the daemons of each unit.
+fn units_with_processes() -> Result<(BTreeSet<String>, BTreeMap<String, Programs>)> {
+    let (services, mut all) = (
+        Services::list(&Inside::host(), &Record::new())?,
+        processes::all(),
+    );
+    let occupancy = services.name_processes(Path::new("/"), &mut all);
+    let daemons = Daemons::find(&services.units, &all, &occupancy);
+    let programs = services.units.into_keys().map(|name| {
+        let lasting = daemons.lasting(&name, GRACE);
+        (name, lasting)
+    });
+    Ok((occupancy.certain, programs.collect()))
 }
 
 /// How the ports of the applications and of SSH respond.

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::programs::Programs;
+
 /// A service gets this time to open its ports, and a port may be silent for as long.
 pub(super) const GRACE: Duration = Duration::from_secs(60);
 /// A server that exits sooner than this after its start has never served.
@@ -14,7 +16,7 @@ pub(super) const SERVING_MIN: Duration = Duration::from_secs(10);
 /// So many such starts are repeated if the unit has no port. It may be a job after all, but then one that each boot repeats.
 const FALSE_STARTS_MAX: u32 = 5;
 /// A unit that may be a job counts as a daemon after running for this long.
-const JOB_MAX: Duration = Duration::from_hours(24);
+pub(super) const JOB_MAX: Duration = Duration::from_hours(24);
 /// A service is restarted when all its ports that have responded are silent for this long.
 const HANG: Duration = Duration::from_secs(180);
 /// From this port on, numbers are usually chosen at random.
@@ -35,6 +37,9 @@ pub(super) struct Expectation {
     pub(super) is_daemon: bool,
     /// It has exited successfully after a real run. That may have been intended, so it is not started again.
     pub(super) has_ended: bool,
+    /// The daemons that its script starts.
+    #[serde(default)]
+    pub(super) programs: Programs,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -87,6 +92,10 @@ pub(super) struct Seen {
     /// Different after each reload.
     pub(super) reload: u64,
     pub(super) processes: BTreeSet<u32>,
+    /// The daemons that its start has created, and that have run for [`JOB_MAX`].
+    pub(super) lasting_programs: Programs,
+    /// Those of [`Expectation::programs`] that lack a process.
+    pub(super) lost_programs: Vec<String>,
     /// The process of Podman that watches a container.
     pub(super) monitor: Option<u32>,
     pub(super) ports: Holders,
@@ -119,6 +128,8 @@ pub(super) struct History {
     occupied_since: Option<Duration>,
     /// Whether its processes have outlasted that start, even if that is a guess.
     had_daemon: bool,
+    /// Since when one of its programs has lacked a process.
+    incomplete_since: Option<Duration>,
     ports: Holders,
     /// Since when it has not been as expected.
     wrong_since: Option<Duration>,
@@ -141,6 +152,8 @@ pub(super) enum Problem {
     Looping,
     Unhealthy,
     Closed(Vec<u16>),
+    /// These of its daemons do not run.
+    Lost(Vec<String>),
     Silent(Vec<u16>),
 }
 
@@ -309,6 +322,13 @@ impl History {
                 false,
             );
         }
+        match self.incomplete_since {
+            Some(since) if now - since >= GRACE => {
+                return (Some(Problem::Lost(seen.lost_programs.clone())), false);
+            }
+            Some(_) => return (Some(Problem::Starting), false),
+            None => {}
+        }
         if seen.is_unhealthy {
             return (Some(Problem::Unhealthy), false);
         }
@@ -349,6 +369,12 @@ impl History {
             expected.ports.extend(fixed.map(|(port, _)| port));
         } else {
             self.stable_restarts = seen.restarts;
+        }
+        self.incomplete_since =
+            (!seen.lost_programs.is_empty()).then(|| self.incomplete_since.unwrap_or(now));
+        for (name, count) in &seen.lasting_programs {
+            let known = expected.programs.entry(name.clone()).or_default();
+            *known = (*known).max(*count);
         }
         self.occupied_since = (!seen.is_vacant).then(|| self.occupied_since.unwrap_or(now));
         let lifetime_min = if seen.is_meant_to_stay {

@@ -290,6 +290,13 @@ impl ObserveSystem {
                     format!("does not listen on port {}", list(ports)),
                     &["restart"],
                 ),
+                Problem::Lost(programs) => (
+                    format!(
+                        "has lost its process {} (if that is intended, stop the service, and start it when this warning has ended)",
+                        programs.join(", ").escape_debug()
+                    ),
+                    &["restart"],
+                ),
                 Problem::Silent(ports) => (
                     format!("does not respond on port {}", list(ports)),
                     &["restart"],
@@ -368,8 +375,10 @@ fn regression_a_slow_systemd_is_not_hung() {
 
 #[test]
 fn a_stored_record_opens() {
-    let sample = r#"{"cron.service":{"ports":[],"is_daemon":true,"has_ended":true},"nginx.service":{"ports":[80,443],"is_daemon":false,"has_ended":false}}"#;
+    let sample = r#"{"cron.service":{"ports":[],"is_daemon":true,"has_ended":true},"nginx.service":{"ports":[80,443],"is_daemon":false,"has_ended":false},
+        "erp.service":{"ports":[],"is_daemon":true,"has_ended":false,"programs":{"java":2}}}"#;
     let record: Record = serde_json::from_str(sample).unwrap();
     assert!(record["cron.service"].is_daemon);
+    assert_eq!(record["erp.service"].programs["java"], 2);
     assert_eq!(record["nginx.service"].ports, [80, 443].into());
 }

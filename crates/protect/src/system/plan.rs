@@ -264,7 +264,7 @@ pub(super) fn is_moving(process: &Process, census: &Census) -> bool {
             let stays =
                 |(_, place): &(Unit, Place)| *place == Place::Host && groups.contains("/docker-");
             process.unit.is_empty()
-                && is_scope_of_service("/".as_ref(), &groups)
+                && is_scope_of_service("/".as_ref(), process)
                 && !census.find(containers::DOCKER).is_some_and(stays)
         }
     }

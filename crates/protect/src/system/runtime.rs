@@ -27,6 +27,9 @@ const BOOT_WAIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A query of a systemd that hangs fails by itself after 25 s. This deadline tells that apart from other errors.
 const QUERY_DEADLINE: Duration = Duration::from_secs(20);
+/// Marks what `skcli module exec` has started, also after `su` has changed its environment and its control group. Every child inherits
+/// this setting, which exceeds the default by one nanosecond.
+pub(super) const TIMER_SLACK_OF_EXEC_NS: u32 = 50_001;
 /// The number of this server's own systemd.
 const HOST: &str = "1";
 const SETTINGS_BYTES_MAX: u64 = 64 << 10;
@@ -396,7 +399,11 @@ pub fn enter(module: &str) -> Result<Program> {
     let (inside, group) = (Inside::of(module)?, "sidekick-exec");
     let path = root_group(module).join(group);
     fs::create_dir_all(&path).at("create", &path)?;
-    Ok(inside.enter_group(group))
+    let mark = r#"echo $0 2>/dev/null >/proc/self/timerslack_ns; exec "$@""#;
+    let slack = TIMER_SLACK_OF_EXEC_NS.to_string();
+    Ok(inside
+        .enter_group(group)
+        .args(["/bin/sh", "-c", mark, &slack]))
 }
 
 /// The first process of a system. `routes` are arguments of `ip`.

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use super::health::{Holders, Record, SERVING_MIN, Seen, State};
+use super::health::{Holders, JOB_MAX, Record, SERVING_MIN, Seen, State};
+use super::programs::Daemons;
 use super::runtime::Inside;
 use super::sessions::Occupancy;
 use super::subject::{Manager, Subject};
@@ -125,7 +126,7 @@ impl Services {
             self.units
                 .get(&process.unit)
                 .is_some_and(|unit| !is_foreign(process, unit))
-                && !sessions::is_scope_of_service(root, &process.control_groups())
+                && !sessions::is_scope_of_service(root, process)
         });
         for process in own {
             occupancy.certain.insert(process.unit.clone());
@@ -138,8 +139,7 @@ impl Services {
     pub(super) fn is_stray(&self, root: &Path, process: &Process) -> bool {
         let is_of_login =
             units::user_of(&process.unit).is_some() && !self.units.contains_key(&process.unit);
-        let is_unmanaged = process.unit.is_empty()
-            && !sessions::is_scope_of_service(root, &process.control_groups());
+        let is_unmanaged = process.unit.is_empty() && !sessions::is_scope_of_service(root, process);
         (is_of_login || is_unmanaged || self.transient.contains(&process.unit))
             && !sessions::listens_for_others(process)
     }
@@ -153,7 +153,7 @@ impl Services {
         occupancy: &Occupancy,
         booted_at: Duration,
     ) -> BTreeMap<String, Seen> {
-        let mut seen = BTreeMap::new();
+        let (mut seen, daemons) = (BTreeMap::new(), Daemons::find(&self.units, all, occupancy));
         for (name, unit) in &self.units {
             let is_own = |process: &Process| process.unit == *name && !is_foreign(process, unit);
             let mut ports = Holders::new();
@@ -180,6 +180,8 @@ impl Services {
                 is_cyclic: is_cyclic(inside, name, unit),
                 reload: unit.number("StateChangeTimestampMonotonic"),
                 processes,
+                lasting_programs: daemons.lasting(name, JOB_MAX),
+                lost_programs: daemons.lost(name, record),
                 ports,
                 ..Seen::default()
             };
@@ -207,7 +209,7 @@ pub(super) fn is_cyclic(inside: &Inside, name: &str, unit: &Unit) -> bool {
 }
 
 /// Whether a process in `unit` belongs to a container, or to a unit of the user whose manager it is.
-fn is_foreign(process: &Process, unit: &Unit) -> bool {
+pub(super) fn is_foreign(process: &Process, unit: &Unit) -> bool {
     let is_named = |start: &&str| process.name.starts_with(start);
     unit.get("SubState") == "exited" && OF_PODMAN.iter().any(is_named)
         || units::user_of(unit.id()).is_some()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
+use super::runtime::TIMER_SLACK_OF_EXEC_NS;
 use crate::processes::Process;
 use crate::systemd::Unit;
 use crate::tree;
@@ -19,19 +20,26 @@ fn scopes(groups: &str) -> impl Iterator<Item = (&str, &str)> {
     groups.filter_map(|group| group.strip_suffix(".scope")?.split_once('-'))
 }
 
-/// What logind below `root` knows about the session in these control groups, if a service has opened it. Within a login, `su` opens none.
-fn session_of_service(root: &Path, groups: &str) -> Option<Unit> {
-    let (_, id) = scopes(groups)
+/// What logind below `root` knows about the session of `process`, if a service has opened it. Within a login, `su` opens none.
+fn session_of_service(root: &Path, process: &Process) -> Option<Unit> {
+    if process.timer_slack_ns() == Some(TIMER_SLACK_OF_EXEC_NS) {
+        return None;
+    }
+    let groups = process.control_groups();
+    let (_, id) = scopes(&groups)
         .filter(|(kind, _)| *kind == "session")
         .last()?;
     let text = fs::read_to_string(root.join("run/systemd/sessions").join(id)).ok()?;
     Some(Unit::parse(&text)).filter(|session| OF_SERVICES.contains(&session.get("SERVICE")))
 }
 
-/// Whether a service of the server in `root` has put a process with these control groups into a scope: a container, or a session.
-pub(super) fn is_scope_of_service(root: &Path, groups: &str) -> bool {
-    scopes(groups).any(|(kind, _)| ["docker", "libpod"].contains(&kind))
-        || session_of_service(root, groups).is_some()
+pub(super) fn is_in_container(process: &Process) -> bool {
+    scopes(&process.control_groups()).any(|(kind, _)| ["docker", "libpod"].contains(&kind))
+}
+
+/// Whether a service of the server in `root` has put `process` into a scope: a container, or a session.
+pub(super) fn is_scope_of_service(root: &Path, process: &Process) -> bool {
+    is_in_container(process) || session_of_service(root, process).is_some()
 }
 
 /// Whether its ports need no service: the forwardings of an SSH login, the sockets of systemd, and the name server that Podman starts.
@@ -60,7 +68,7 @@ pub(super) fn adopt(root: &Path, processes: &mut [Process], units: &[Unit]) -> O
     for process in processes {
         if !process.unit.is_empty() {
             owners.insert(process.id, process.unit.as_str());
-        } else if let Some(session) = session_of_service(root, &process.control_groups()) {
+        } else if let Some(session) = session_of_service(root, process) {
             let opened = session.number("MONOTONIC");
             let (_, members) = sessions.entry(opened).or_insert((session, Vec::new()));
             members.push(process);

@@ -13,7 +13,7 @@ const UNIT_FILE_BYTES_MAX: u64 = 64 << 10;
 const PROPERTIES: &str = "--property=Id,LoadState,ActiveState,SubState,Result,Job,Type,Transient,TriggeredBy,ConsistsOf,FragmentPath,SourcePath,\
     UnitFileState,DefaultDependencies,InvocationID,ConditionResult,ConditionTimestampMonotonic,InactiveExitTimestampMonotonic,\
     ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic,StateChangeTimestampMonotonic,\
-    MainPID,NRestarts,Restart,RemainAfterExit,WantedBy";
+    KillMode,MainPID,NRestarts,Restart,RemainAfterExit,WantedBy";
 
 /// These would configure the host's addresses or kernel, so they are masked even if they are installed later.
 const ALWAYS_MASKED: &str = "NetworkManager.service console-getty.service dhcpcd.service ifup@.service network.service networking.service \

@@ -12,6 +12,7 @@ use crate::system::System;
 use crate::system::containers::Engines;
 use crate::system::firewall::{self, Duty};
 use crate::system::health::State;
+use crate::system::programs::Daemons;
 use crate::system::runtime::{self, Inside, Life};
 use crate::system::services::{self, Services};
 use crate::{processes, tree};
@@ -138,8 +139,9 @@ impl System {
             &record,
             conversion.copied_unix_s,
         );
+        let daemons = Daemons::find(&services.units, &all, &occupancy);
         let mut finding = Finding::default();
-        for (name, expected) in record {
+        for (name, expected) in record.clone() {
             let (lack, has_failure, start) =
                 match (services.units.get(&name), containers.get(&name)) {
                     (Some(unit), _) if services::is_cyclic(&inside, &name, unit) => continue,
@@ -149,8 +151,11 @@ impl System {
                             unit.is_active() || unit.was_skipped() && unit.get("Type") == "oneshot";
                         let has_failure = !["", "success"].contains(&unit.get("Result"));
                         let is_vacant = expected.is_daemon && !occupancy.possible.contains(&name);
+                        let lost = daemons.lost(&name, &record).join(", ");
                         let lack = match is_back {
-                            true => is_vacant.then(|| "has no process".to_owned()),
+                            true if is_vacant => Some("has no process".to_owned()),
+                            true => (!lost.is_empty())
+                                .then(|| format!("lacks its process {}", lost.escape_debug())),
                             false => Some(format!("is {}", unit.state())),
                         };
                         (lack, has_failure, unit.get("InvocationID"))

@@ -494,3 +494,23 @@ fn regression_a_false_start_does_not_keep_a_server_down_after_the_next_failover(
         "web Starting, restart web"
     );
 }
+
+#[test]
+fn regression_a_script_that_has_lost_one_of_its_daemons_is_reported() {
+    let without = |invocation| Seen {
+        lost_programs: vec!["mailer".to_owned()],
+        ..active(invocation, &[80])
+    };
+    let (mut watch, mut complete) = (Watch::new(), active("a", &[80]));
+    complete.lasting_programs.insert("mailer".to_owned(), 1);
+    assert_eq!(watch.web(0, complete), "");
+    assert_eq!(watch.web(100, without("a")), "web Starting");
+    assert_eq!(watch.web(160, without("a")), r#"web Lost(["mailer"])"#);
+    assert_eq!(watch.web(170, without("b")), r#"web Lost(["mailer"])"#);
+    assert_eq!(watch.record["web"].programs["mailer"], 1);
+
+    let mut hung = without("b");
+    hung.silences.insert(80, HANG);
+    assert_eq!(watch.web(400, hung), "web Silent([80]), restart web");
+    assert_eq!(watch.web(410, active("c", &[80])), "");
+}

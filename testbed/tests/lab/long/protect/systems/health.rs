@@ -202,6 +202,32 @@ fn regression_daemons_without_ports_are_reported_but_a_job_runs_once() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn regression_each_daemon_of_a_script_is_watched() {
+    let pair = Pair::of_office("", include_str!("siblings.sh"));
+    pair.convert("10.77.1.100");
+    pair.inside(
+        "s1",
+        "pkill 'mailer|indexer|printer'; su - clerk -c 'python3 -m http.server 8085 >/dev/null 2>&1 </dev/null &'",
+    );
+    pair.wait_reported_late(&[
+        "erp.service has lost its process mailer",
+        "spooler.service has lost its process printer",
+        "wiki.service has lost its process indexer",
+        "no service starts the program on port 8085",
+    ]);
+    pair.inside(
+        "s1",
+        "pkill -u clerk python3; systemctl restart erp spooler; setsid /opt/indexer 1d >/dev/null 2>&1 </dev/null &",
+    );
+    pair.wait_healthy();
+    pair.run("s1", "skcli module switchover office --wait 60");
+    pair.wait_healthy();
+    pair.inside("s2", "pkill mailer");
+    pair.wait_reported_late(&["erp.service has lost its process mailer"]);
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn a_system_that_hangs_restarts_and_one_that_keeps_crashing_fails_over() {
     let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));
     pair.convert("10.77.1.100");
