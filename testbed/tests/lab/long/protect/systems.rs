@@ -1,6 +1,7 @@
 //! `skcli protect --whole-server`, with a standby that has none of the applications.
 
 mod cost;
+mod crashes;
 mod docker;
 mod health;
 mod operations;
@@ -23,6 +24,9 @@ const ARCHIVE: &str = "mkdir -p /srv/archive; echo kept >/srv/archive/page; fall
 /// Like many services in Java, it exits with an error when it is asked to stop.
 const STUBBORN: &str = r#"printf '[Service]\nExecStart=sh -c "trap \\"exit 143\\" TERM; sleep 1d & wait"\n' >/etc/systemd/system/stubborn.service
     systemctl start stubborn"#;
+/// It fails in a system, after writing to a renamed and to a copied directory.
+const PICKY: &str = r#"printf '[Service]\nExecStart=sh -c "[ ! -e /etc/sidekick-boot ] && exec sleep 1d; echo inside >/srv/archive/note; sync -f /srv; echo inside >/etc/note; sync -f /etc; exit 1"\n' \
+    >/etc/systemd/system/picky.service; systemctl start picky"#;
 const SERVES: &str = "curl -fsm 2 10.77.1.100:8081/page | grep -x kept";
 const SERVES_PLAIN: &str = "curl -fsm 2 10.77.1.1:8081/page | grep -x kept";
 
@@ -245,9 +249,7 @@ fn a_hung_daemon_leaves_its_system_without_a_network() {
 #[test]
 #[ignore = "needs a lab"]
 fn a_service_that_fails_inside_undoes_the_conversion() {
-    let picky = "printf '[Service]\\nExecStart=sh -c \"[ ! -e /etc/sidekick-boot ] && exec sleep 1d; echo inside >/srv/archive/note; echo inside >/etc/note; exit 1\"\\n' \
-        >/etc/systemd/system/picky.service; systemctl start picky";
-    let pair = Pair::of_office("", &format!("{ARCHIVE}; {picky}"));
+    let pair = Pair::of_office("", &format!("{ARCHIVE}; {PICKY}"));
     let command = format!("{PROTECT} --address 10.77.1.100 --yes");
     pair.fails(
         "s1",
@@ -271,52 +273,29 @@ fn a_service_that_fails_inside_undoes_the_conversion() {
     pair.run("s1", "systemctl is-active picky");
 }
 
-/// Cuts the power of s1 as soon as `condition` holds there.
-fn a_crash_leaves_one_server(condition: &str) {
-    let pair = Pair::of_office("", ARCHIVE);
-    // The signal stops the conversion at that point, however long the cut takes.
+/// Goal: what the stop would take long to copy keeps its inode, although the host's syslog has files open beside it.
+#[test]
+#[ignore = "needs a lab"]
+fn regression_large_files_are_not_copied_during_the_stop() {
+    let setup = r#"mkdir /srv/archive/log; head -c 100M /dev/zero >/srv/archive/log/messages; fallocate --length 520M /var/log/shop.log
+        chown daemon: /var/log/shop.log; chmod 640 /var/log/shop.log
+        echo 'local5.* /srv/archive/log/messages' >/etc/rsyslog.d/archive.conf; systemctl restart rsyslog
+        printf '[Service]\nExecStart=sh -c "until [ -e /etc/sidekick-boot ]; do logger -p local5.info line $((n+=1)); sleep 0.1; done; exec sleep 1d"\n' \
+            >/etc/systemd/system/talker.service; systemctl start talker"#;
+    let pair = Pair::of_office("rsyslog", &format!("{ARCHIVE}; {setup}"));
+    let before = pair.run("s1", "stat -c %i /srv/archive/tape /var/log/shop.log");
+    pair.convert("10.77.1.100");
+    let files = "/sidekick-systems/office/files";
+    let beneath = format!(
+        "unshare --mount sh -ec 'mount --bind / /mnt; cd /mnt{files}; stat -c %i srv/archive/tape var/log/shop.log'"
+    );
+    assert_eq!(pair.run("s1", &beneath), before);
     pair.run(
         "s1",
-        &format!(
-            "systemd-run --unit=attempt {PROTECT} --address 10.77.1.100 --yes
-        until {condition}; do sleep 0.01; done; pkill -STOP -x sknode"
-        ),
+        &format!("cmp {{,{files}}}/srv/archive/log/messages; stat -c '%s %U %a' /var/log/shop.log | grep -x '0 daemon 640'"),
     );
     pair.cut("s1");
-    pair.power_on("s1");
-    pair.until("s1", "! skcli status | grep -i 'protect.*office'");
-    pair.until_client(&format!("{SERVES} || {SERVES_PLAIN}"));
-    pair.until("s1", "[ $(pgrep -fc 'http[.]server -d') = 1 ]");
-    pair.until(
-        "s1",
-        &format!("{PROTECT} --address 10.77.1.100 --yes || skcli module state office | grep PRIM"),
-    );
-    pair.wait_healthy();
-    pair.until_client(&format!("{SERVES} && ! {SERVES_PLAIN}"));
-}
-
-#[test]
-#[ignore = "needs a lab"]
-fn a_crash_during_the_copy() {
-    a_crash_leaves_one_server("[ -e /sidekick-systems/office/files/etc ]");
-}
-
-#[test]
-#[ignore = "needs a lab"]
-fn a_crash_after_the_stop() {
-    a_crash_leaves_one_server("! systemctl --quiet is-active archive");
-}
-
-#[test]
-#[ignore = "needs a lab"]
-fn a_crash_after_the_rename() {
-    a_crash_leaves_one_server("[ ! -e /srv/archive ]");
-}
-
-#[test]
-#[ignore = "needs a lab"]
-fn a_crash_during_the_first_boot() {
-    a_crash_leaves_one_server("pgrep -x systemd-nspawn");
+    pair.until_client(SERVES);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Docker and Podman inside a system.
 
-use super::{INSIDE, Pair};
+use super::{INSIDE, PROTECT, Pair};
 
 const IMAGE: &str = "mkdir -p /tmp/image/bin; cp /bin/busybox /tmp/image/bin; chroot /tmp/image /bin/busybox --install -s /bin; echo text >/tmp/image/motto
     tar -cC /tmp/image . | docker import - web";
@@ -25,6 +25,13 @@ fn docker_runs_inside() {
         "docker.io docker-cli iptables busybox-static",
         &setup.join("\n"),
     );
+    pair.run("s1", "mknod /dev/scale c 1 3; docker run --detach --name scale --device /dev/scale web sh -c 'exec sleep 1d </dev/scale'");
+    pair.fails(
+        "s1",
+        &format!("{PROTECT} --address 10.77.1.100 --yes"),
+        "--without docker.service",
+    );
+    pair.run("s1", "docker rm --force scale");
     pair.convert("10.77.1.100");
     pair.inside("s1", &start("late", 8002, "always"));
     pair.inside("s1", &start("retired", 8003, "always"));
