@@ -255,7 +255,7 @@ fn await_next_second() -> i64 {
 }
 
 /// Also returns the daemons of each unit.
-fn units_with_processes() -> Result<(BTreeSet<String>, BTreeMap<String, Programs>)> {
+pub(super) fn units_with_processes() -> Result<(BTreeSet<String>, BTreeMap<String, Programs>)> {
     let (services, mut all) = (
         Services::list(&Inside::host(), &Record::new())?,
         processes::all(),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use module::shell_words;
 use serde::{Deserialize, Serialize};
 
-use super::conversion::{Conversion, STATE, Stage};
+use super::conversion::{Conversion, STATE, Stage, units_with_processes};
 use super::files::{Entry, Files, Mounts, Uses};
 use super::firewall::Duty;
 use super::network::{self, Lan};
@@ -147,11 +147,12 @@ impl PlanSystem {
                 .push((files.directory(volume), own.map(|entry| entry.bytes).sum()));
         }
         runtime::require_room(&copied)?;
+        let (occupied, _) = units_with_processes()?;
         let running = |place| {
             let services = server
                 .census
                 .at(place)
-                .filter(|unit| unit.is_service() && is_notable(unit));
+                .filter(|unit| unit.is_service() && is_notable(unit, &occupied));
             Vec::from_iter(services.map(|unit| unit.id().trim_end_matches(".service").to_owned()))
         };
         // Every user has sockets and timers that say nothing about this server.
@@ -202,10 +203,10 @@ impl PlanSystem {
     }
 }
 
-/// Whether the plan names a service. A script of System V may leave its daemon outside its unit.
-fn is_notable(unit: &Unit) -> bool {
+/// Whether the plan names a service. The units in `occupied` have processes. A script of System V may leave its daemon outside its unit.
+fn is_notable(unit: &Unit, occupied: &BTreeSet<String>) -> bool {
     let is_script = unit.is_active() && unit.get("SourcePath").contains("/init.d/");
-    (unit.get("SubState") == "running" || is_script)
+    (unit.get("SubState") == "running" || occupied.contains(unit.id()) || is_script)
         && is_tracked(unit)
         && !unit.stem().starts_with("dbus")
 }

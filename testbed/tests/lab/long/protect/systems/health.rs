@@ -224,6 +224,36 @@ fn regression_each_daemon_of_a_script_is_watched() {
     pair.wait_healthy();
     pair.inside("s2", "pkill mailer");
     pair.wait_reported_late(&["erp.service has lost its process mailer"]);
+
+    // An upgrade has removed that daemon, and the administrator follows the advice.
+    pair.inside("s2", "rm /opt/mailer; systemctl stop erp");
+    pair.wait_healthy();
+    pair.inside("s2", "systemctl start erp");
+    let record = "/sidekick-systems/office/units.json";
+    pair.until(
+        "s2",
+        &format!("grep 8083 {record} && ! grep mailer {record}"),
+    );
+    pair.wait_healthy();
+}
+
+#[test]
+#[ignore = "needs a lab"]
+fn a_daemon_that_is_missing_inside_undoes_the_conversion() {
+    let pair = Pair::of_office("", include_str!("siblings.sh"));
+    let command = format!("{PROTECT} --address 10.77.1.100 --local /opt/mailer");
+    let plan = pair.run("s1", &format!("{command} --dry-run"));
+    assert!(plan.contains("services: cron, erp"), "{plan}");
+    pair.run(
+        "s1",
+        &format!(
+            "systemd-run --unit=attempt --property=StandardError=file:/root/refusal {command} --yes"
+        ),
+    );
+    let refusal = "grep 'erp.service lacks its process mailer' /root/refusal";
+    testbed::wait::until(refusal, 4 * super::DEADLINE, || pair.attempt("s1", refusal)).unwrap();
+    pair.until("s1", "pgrep mailer && ! pgrep -x systemd-nspawn");
+    pair.until_client("curl -fsm 2 10.77.1.1:8083");
 }
 
 #[test]
