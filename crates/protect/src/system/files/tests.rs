@@ -101,6 +101,34 @@ fn an_undo_returns_what_the_system_has_changed() {
 }
 
 #[test]
+fn regression_each_undo_saves_what_the_host_has_put_in_the_place_of_a_file() {
+    let place = tempfile::tempdir().unwrap();
+    let (volume, path) = (place.path(), place.path().join("rows"));
+    let files = Files {
+        module: "shop".to_owned(),
+        volumes: vec![volume.to_owned()],
+        left: Vec::new(),
+        moves: vec![path.clone()],
+        logs: Vec::new(),
+        flagged: Vec::new(),
+    };
+    fs::create_dir_all(files.inside(volume)).unwrap();
+    fs::write(&path, "data").unwrap();
+    for content in ["first", "second"] {
+        files.move_in().unwrap();
+        fs::write(&path, content).unwrap();
+        files.move_out().unwrap();
+    }
+    let names = [
+        "rows",
+        "rows.sidekick-saved",
+        "rows.sidekick-saved.sidekick-saved",
+    ];
+    let contents = names.map(|name| fs::read_to_string(volume.join(name)).unwrap());
+    assert_eq!(contents, ["data", "first", "second"]);
+}
+
+#[test]
 #[ignore = "needs root and rsync"]
 fn regression_flags_reach_the_system_and_return_with_an_undo() {
     needs::root();

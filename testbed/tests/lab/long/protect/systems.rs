@@ -300,6 +300,23 @@ fn regression_large_files_are_not_copied_during_the_stop() {
 
 #[test]
 #[ignore = "needs a lab"]
+fn a_log_that_the_host_opens_during_the_copy_is_not_renamed() {
+    let setup = r#"fallocate --length 520M /var/log/agent.log
+        printf '[Service]\nExecStart=sh -c "until [ -e /sidekick-systems/office/files/etc ]; do sleep 0.1; done; exec sleep 1d >>/var/log/agent.log"\n' \
+            >/etc/systemd/system/agent.service; systemctl start agent"#;
+    let pair = Pair::of_office("", setup);
+    let describe = "stat -c '%i %s' /var/log/agent.log";
+    let before = pair.run("s1", describe);
+    let command = format!("{PROTECT} --address 10.77.1.100 --without agent --yes");
+    let output = pair.run("s1", &command);
+    assert!(output.contains("/var/log/agent.log"), "{output}");
+    pair.wait_healthy();
+    assert_eq!(pair.run("s1", describe), before);
+    pair.inside("s1", "du -m --apparent-size /var/log/agent.log | grep ^520");
+}
+
+#[test]
+#[ignore = "needs a lab"]
 fn it_keeps_the_address_of_its_host() {
     let pair = Pair::of_office("", ARCHIVE);
     let command = format!("{PROTECT} --address 10.77.1.1 --yes");
