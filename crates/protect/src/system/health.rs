@@ -92,7 +92,7 @@ pub(super) struct Seen {
     /// Different after each reload.
     pub(super) reload: u64,
     pub(super) processes: BTreeSet<u32>,
-    /// The daemons that its start has created, and that have run for [`JOB_MAX`].
+    /// The daemons that its start has created, and that cannot be jobs.
     pub(super) lasting_programs: Programs,
     /// Those of [`Expectation::programs`] that lack a process.
     pub(super) lost_programs: Vec<String>,

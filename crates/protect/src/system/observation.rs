@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
 use super::health::{self, History, Problem, Record, Seen, State};
 use super::ports::Ports;
+use super::programs::{self, Known};
 use super::runtime::{self, Inside, Life};
 use super::services::Services;
 use super::subject::Subject;
@@ -21,6 +23,7 @@ use crate::processes;
 
 /// In the replicated directory of the root.
 const RECORD: &str = "units.json";
+const KNOWN_DAEMONS: &str = "daemons.json";
 /// A boot, a shutdown or an upgrade of systemd explains no response for this long.
 const UNRESPONSIVE_MAX: Duration = Duration::from_secs(180);
 
@@ -76,19 +79,19 @@ pub struct Observed {
     pub restarted: Vec<String>,
 }
 
-fn record_path(system: &System) -> PathBuf {
-    system.settings.directory.join(RECORD)
-}
-
-fn read(system: &System) -> Result<Record> {
-    let path = record_path(system);
+fn read<T: Default + DeserializeOwned>(system: &System, name: &str) -> Result<T> {
+    let path = system.settings.directory.join(name);
     let stored = StateFile::new(&path).read_json().at("read", &path)?;
     Ok(stored.unwrap_or_default())
 }
 
+fn write(system: &System, name: &str, value: &impl Serialize) -> Result<()> {
+    let path = system.settings.directory.join(name);
+    StateFile::new(&path).write_json(value).at("write", &path)
+}
+
 pub(super) fn store(system: &System, record: &Record) -> Result<()> {
-    let path = record_path(system);
-    StateFile::new(&path).write_json(record).at("write", &path)
+    write(system, RECORD, record)
 }
 
 impl ObserveSystem {
@@ -133,7 +136,8 @@ impl ObserveSystem {
         ports: &mut Vec<SocketAddr>,
         restarted: &mut Vec<String>,
     ) -> Result<Verdict> {
-        let stored = read(&self.system)?;
+        let stored: Record = read(&self.system, RECORD)?;
+        let earlier_daemons: Known = read(&self.system, KNOWN_DAEMONS)?;
         let inside = match Inside::of(&self.system.module) {
             Ok(inside) => inside,
             Err(error) => return Ok(self.judge_silence(error.why, false, now)),
@@ -166,7 +170,7 @@ impl ObserveSystem {
         self.memory.ports.look(&all, now);
         let mut seen = services.describe(
             &inside,
-            &stored,
+            (&stored, &earlier_daemons),
             (&all, &held),
             &occupancy,
             self.memory.booted_at,
@@ -214,6 +218,11 @@ impl ObserveSystem {
         }
         if record != stored {
             store(&self.system, &record)?;
+        }
+        let mut daemons = earlier_daemons.clone();
+        programs::remember(&mut daemons, &record, &judgement.problems);
+        if daemons != earlier_daemons {
+            write(&self.system, KNOWN_DAEMONS, &daemons)?;
         }
         *restarted = judgement.repairs;
         let is_expected = |port| record.values().any(|unit| unit.ports.contains(&port));
@@ -381,4 +390,6 @@ fn a_stored_record_opens() {
     assert!(record["cron.service"].is_daemon);
     assert_eq!(record["erp.service"].programs["java"], 2);
     assert_eq!(record["nginx.service"].ports, [80, 443].into());
+    let known: Known = serde_json::from_str(r#"{"erp.service":{"java":2}}"#).unwrap();
+    assert_eq!(known["erp.service"]["java"], 2);
 }

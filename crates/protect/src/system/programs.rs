@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::health::{GRACE, Record, SERVING_MIN};
+use super::health::{GRACE, JOB_MAX, Problem, Record, SERVING_MIN};
 use super::sessions::{self, Occupancy};
 use super::{monotonic, services};
 use crate::processes::Process;
@@ -16,6 +16,27 @@ const TIME_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The number of processes with each name.
 pub(super) type Programs = BTreeMap<String, usize>;
+
+/// The programs that have counted as daemons of each unit. Unlike the record, it outlasts a stop of that unit.
+pub(super) type Known = BTreeMap<String, Programs>;
+
+/// Adds the daemons of the units without `problems`. Forgets those that are reported as lost, so that a stop accepts their loss.
+pub(super) fn remember(known: &mut Known, record: &Record, problems: &[(String, Problem)]) {
+    for (unit, expected) in record {
+        let of_unit = known.entry(unit.clone()).or_default();
+        match problems.iter().find(|(name, _)| name == unit) {
+            None => {
+                for (program, count) in &expected.programs {
+                    let most = of_unit.entry(program.clone()).or_default();
+                    *most = (*most).max(*count);
+                }
+            }
+            Some((_, Problem::Lost(lost))) => of_unit.retain(|program, _| !lost.contains(program)),
+            Some(_) => {}
+        }
+    }
+    known.retain(|_, programs| !programs.is_empty());
+}
 
 /// The daemons of a system.
 #[derive(Default)]
@@ -104,6 +125,18 @@ impl Daemons {
         count(lasting.map(|(name, _)| name))
     }
 
+    /// Those that are no jobs, because they have run for too long, or are `known` from an earlier start of `unit`.
+    pub(super) fn certain(&self, unit: &str, known: &Known) -> Programs {
+        let (mut certain, recent) = (self.lasting(unit, JOB_MAX), self.lasting(unit, SERVING_MIN));
+        for (program, most) in known.get(unit).into_iter().flatten() {
+            if let Some(running) = recent.get(program) {
+                let count = certain.entry(program.clone()).or_default();
+                *count = (*count).max(*running.min(most));
+            }
+        }
+        certain
+    }
+
     /// The programs of which `unit` has fewer processes than `record` expects, unless enough of them run without a certain unit.
     pub(super) fn lost(&self, unit: &str, record: &Record) -> Vec<String> {
         let is_lost = |program: &&String| {
@@ -155,5 +188,45 @@ fn a_daemon_is_lost_unless_it_runs_without_a_certain_unit() {
         };
         let found = ["erp", "wiki"].map(|unit| daemons.lost(unit, &record) == ["java"]);
         assert_eq!(found, expected, "{of_erp} {of_wiki} {is_uncertain} {loose}");
+    }
+}
+
+#[test]
+fn regression_a_known_daemon_counts_soon_after_a_new_start() {
+    let programs = |list: &[(&str, usize)]| {
+        Programs::from_iter(
+            list.iter()
+                .map(|(name, count)| ((*name).to_owned(), *count)),
+        )
+    };
+    let mut record = Record::new();
+    record.entry("erp".to_owned()).or_default().programs = programs(&[("java", 2), ("removed", 1)]);
+    let mut known = Known::new();
+    remember(&mut known, &record, &[]);
+    let mut after_loss = known.clone();
+    for problem in [Problem::Lost(vec!["java".to_owned()]), Problem::Starting] {
+        remember(&mut after_loss, &record, &[("erp".to_owned(), problem)]);
+    }
+    remember(&mut known, &Record::new(), &[]);
+    let certain = |age, known| {
+        let original = ["java", "java", "java", "import"].map(|name| (name.to_owned(), age));
+        let found = OfUnit {
+            original: original.into(),
+            ..OfUnit::default()
+        };
+        let daemons = Daemons {
+            of_units: [("erp".to_owned(), found)].into(),
+            ..Daemons::default()
+        };
+        daemons.certain("erp", known)
+    };
+    assert_eq!(certain(TIME_TOLERANCE, &known), programs(&[]));
+    assert_eq!(certain(SERVING_MIN, &known), programs(&[("java", 2)]));
+    assert_eq!(certain(SERVING_MIN, &after_loss), programs(&[]));
+    for known in [&known, &after_loss] {
+        assert_eq!(
+            certain(JOB_MAX, known),
+            programs(&[("import", 1), ("java", 3)])
+        );
     }
 }

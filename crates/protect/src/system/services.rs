@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use super::health::{Holders, JOB_MAX, Record, SERVING_MIN, Seen, State};
-use super::programs::Daemons;
+use super::health::{Holders, Record, SERVING_MIN, Seen, State};
+use super::programs::{Daemons, Known};
 use super::runtime::Inside;
 use super::sessions::Occupancy;
 use super::subject::{Manager, Subject};
@@ -148,7 +148,7 @@ impl Services {
     pub(super) fn describe(
         &self,
         inside: &Inside,
-        record: &Record,
+        (record, known): (&Record, &Known),
         (all, held): (&[Process], &[(&Process, SocketAddr, bool)]),
         occupancy: &Occupancy,
         booted_at: Duration,
@@ -180,7 +180,7 @@ impl Services {
                 is_cyclic: is_cyclic(inside, name, unit),
                 reload: unit.number("StateChangeTimestampMonotonic"),
                 processes,
-                lasting_programs: daemons.lasting(name, JOB_MAX),
+                lasting_programs: daemons.certain(name, known),
                 lost_programs: daemons.lost(name, record),
                 ports,
                 ..Seen::default()

@@ -225,11 +225,21 @@ fn regression_each_daemon_of_a_script_is_watched() {
     pair.inside("s2", "pkill mailer");
     pair.wait_reported_late(&["erp.service has lost its process mailer"]);
 
+    // A stop for maintenance does not end the watch.
+    let record = "/sidekick-systems/office/units.json";
+    pair.inside("s2", "systemctl restart erp");
+    pair.wait_healthy();
+    pair.inside("s2", "systemctl stop erp");
+    pair.until("s2", &format!("! grep mailer {record}"));
+    pair.inside("s2", "systemctl start erp");
+    pair.until("s2", &format!("grep mailer {record}"));
+    pair.inside("s2", "pkill mailer");
+    pair.wait_reported_late(&["erp.service has lost its process mailer"]);
+
     // An upgrade has removed that daemon, and the administrator follows the advice.
     pair.inside("s2", "rm /opt/mailer; systemctl stop erp");
     pair.wait_healthy();
     pair.inside("s2", "systemctl start erp");
-    let record = "/sidekick-systems/office/units.json";
     pair.until(
         "s2",
         &format!("grep 8083 {record} && ! grep mailer {record}"),
