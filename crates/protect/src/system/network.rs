@@ -123,10 +123,18 @@ impl Lan {
     }
 
     pub(super) fn of(address: Ipv4Addr) -> Result<Lan> {
-        Lan::among(&ip::<Vec<Link>>(&["address"])?, address).ok_or_else(|| {
-            let why = format!("no interface has an address in the subnet of {address}");
-            Error::new(why, "ip -brief address")
-        })
+        let why = match Lan::among(&ip::<Vec<Link>>(&["address"])?, address) {
+            Some(lan) if lan.admits(address) => return Ok(lan),
+            Some(_) => format!("{address} stands for its whole subnet, so no server can have it"),
+            None => format!("no interface has an address in the subnet of {address}"),
+        };
+        Err(Error::new(why, "ip -brief address"))
+    }
+
+    /// The first and the last address of a subnet are reserved, unless it has only these two.
+    fn admits(&self, address: Ipv4Addr) -> bool {
+        let mask = u32::MAX >> self.prefix_length;
+        mask == 1 || ![0, mask].contains(&(address.to_bits() & mask))
     }
 
     /// `None` unless this server has `address` itself.
@@ -290,6 +298,13 @@ mod tests {
             &serde_json::from_str::<Vec<Link>>(ADDRESSES).unwrap(),
             address.parse().unwrap(),
         )
+    }
+
+    #[test]
+    fn regression_the_ends_of_a_subnet_are_reserved() {
+        let admits = |address: &str| lan(address).unwrap().admits(address.parse().unwrap());
+        let addresses = ["10.0.1.0", "10.0.1.255", "10.0.1.254", "10.0.2.255"];
+        assert_eq!(addresses.map(admits), [false, false, true, true]);
     }
 
     #[test]

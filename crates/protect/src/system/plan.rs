@@ -189,6 +189,11 @@ impl PlanSystem {
             false => conversion.directories.clone(),
         };
         needs.room = Vec::from_iter(directories.into_iter().map(|directory| (directory, 0)));
+        let (address, routes) = (self.address, runtime::BOOT_SCRIPT);
+        let former = runtime::address_of(&self.module).filter(|former| *former != address);
+        let risk = former.map(|former| {
+            format!("clients and settings that name {former} must name {address}, even if this command fails later; in another subnet, change the routes in {routes}")
+        });
         Ok(Layout {
             interface: conversion.lan.interface.clone(),
             host_address: None,
@@ -197,7 +202,7 @@ impl PlanSystem {
             shared_services: Vec::new(),
             host_services: Vec::new(),
             moves: Vec::new(),
-            risks: Vec::new(),
+            risks: Vec::from_iter(risk),
             needs,
         })
     }
@@ -289,6 +294,13 @@ impl Server {
             return Err(Error::new(
                 format!("there is no unit {name:?}"),
                 "systemctl list-units",
+            ));
+        }
+        let is_missing = |path: &&PathBuf| path.symlink_metadata().is_err();
+        if let Some(path) = exceptions.paths.iter().find(is_missing) {
+            return Err(Error::new(
+                format!("{} does not exist", path.display()),
+                "correct the path of --local, and repeat the command",
             ));
         }
         for unit in census

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -280,6 +280,27 @@ pub(super) fn is_released(module: &str) -> Result<bool> {
         .show(&[unit_of(module)])?
         .iter()
         .any(Unit::is_enabled))
+}
+
+/// The former module whose system has `address` on this server without Sidekick. No probe from this server would find it.
+///
+/// # Errors
+/// systemd does not respond.
+pub fn released_with(address: IpAddr) -> Result<Option<String>> {
+    for script in tree::children(&start_script_of("")) {
+        let module = tree::name(&script);
+        if address_of(module) == Some(address) && is_released(module)? {
+            return Ok(Some(module.to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+/// The address with which this server starts the system of `module`.
+pub(super) fn address_of(module: &str) -> Option<IpAddr> {
+    let script = tree::read_settings(&start_script_of(module), SETTINGS_BYTES_MAX);
+    let mut lines = script.lines();
+    lines.find_map(|line| line.strip_prefix("address=")?.parse().ok())
 }
 
 fn start_script_of(module: &str) -> PathBuf {

@@ -18,6 +18,7 @@ use module::{Configuration, Package, Test};
 use operations::Preparation;
 use protect::application::{Application, Reach};
 use protect::discovery::{Discover, ListUnits};
+use protect::system::runtime;
 use watcher::{Activity, Query};
 
 use super::adjustment::Adjustment;
@@ -324,6 +325,14 @@ pub(super) fn choose_standby(member: &Member, name: &str) -> Result<ServerId, Re
     }
 }
 
+/// See [`runtime::released_with`].
+async fn released_with(address: IpAddr) -> Result<Option<String>, Refusal> {
+    let found = tokio::task::spawn_blocking(move || runtime::released_with(address)).await;
+    found
+        .map_err(|error| Refusal::failed(WHAT, error.to_string()))?
+        .map_err(|error| Refusal::failed(WHAT, error.to_string()))
+}
+
 /// An installation only warns of an address that is in use.
 pub(super) async fn require_free(
     member: &Arc<Member>,
@@ -332,6 +341,14 @@ pub(super) async fn require_free(
     let mut needs = preflight::request_of(configuration);
     needs.directories.clear();
     for address in configuration.addresses() {
+        if let Some(module) = released_with(address).await? {
+            let why = format!(
+                "{address} belongs to the system {module}, which this server runs without protection"
+            );
+            return Err(Refusal::not_now(WHAT, why).next(format!(
+                "skcli protect --whole-server --name {module} --address {address}"
+            )));
+        }
         if host_net::own_addresses()
             .unwrap_or_default()
             .contains(&address)

@@ -205,6 +205,16 @@ impl Order {
         if has_workload && (has_options || !has_run) {
             return Ok(());
         }
+        if let ([present], Some(wanted)) = (&known.addresses()[..], self.address)
+            && has_workload
+            && request.whole_server
+            && *present != wanted
+        {
+            let why = format!("the system {module} is protected with the address {present}");
+            return Err(Refusal::not_now(WHAT, why).next(format!(
+                "repeat the command with --address {present}; after skcli unprotect {module}, it accepts another address on the server that runs the system"
+            )));
+        }
         let why = format!(
             "a module {module} exists, of another kind or with other units, paths or addresses"
         );
@@ -228,10 +238,12 @@ impl Order {
             } else {
                 "guest"
             };
-            return Ok(Plan::from_iter([format!(
+            let mut lines = Plan::from_iter([format!(
                 "the {subject} is already protected as module {}",
                 record.name
-            )]));
+            )]);
+            lines.extend(systems::ignored_options(&self.request));
+            return Ok(lines);
         }
         // An interrupted run has not seen the application start.
         if let [standby] = &View::of(state, &record.name, me).others[..]

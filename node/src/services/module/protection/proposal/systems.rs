@@ -41,7 +41,9 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
     task::run(member, standby, WHAT, layout.needs.clone()).await?;
     layout.risks.extend(proposal::risk_of_one_voter(member));
     let (bytes, package) = proposal::pack(&configuration(&layout, address))?;
-    if layout.host_address.is_none() && !layout.is_converted {
+    let has_address = layout.host_address.is_some()
+        || proposal::released_with(address.into()).await?.as_ref() == Some(module);
+    if !has_address {
         let plain = Configuration {
             system: None,
             ..package.configuration().clone()
@@ -53,8 +55,10 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
         format!("the system runs on {here} as module {module}, and {there} is its standby"),
         format!("log in at {address}, or run: skcli module exec {module} -- bash"),
     ];
+    let mut plan = plan(&layout, module, address, [&here, &there]);
+    plan.extend(ignored_options(request).filter(|_| layout.is_converted));
     Ok(Proposal {
-        plan: plan(&layout, module, address, [&here, &there]),
+        plan,
         approved: format!("{:?}", (directories, layout.host_address)),
         steps: Step::PROTECT_BY_ADOPTION,
         preparation: Preparation {
@@ -82,6 +86,13 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
             diagnosis: None,
         },
     })
+}
+
+/// For a request that names a system that exists already.
+pub(in super::super) fn ignored_options(request: &ProtectRequest) -> Option<Line> {
+    let has_exceptions = !(request.without.is_empty() && request.local.is_empty());
+    (request.whole_server && has_exceptions)
+        .then(|| Line::notice("--without and --local apply only when a server is converted"))
 }
 
 fn options_of(

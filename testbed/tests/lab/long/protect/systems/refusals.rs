@@ -47,3 +47,41 @@ fn regression_refused_units_stay_with_the_host_and_the_firewall_is_still_proved(
         );
     }
 }
+
+#[test]
+#[ignore = "needs a lab"]
+fn regression_the_address_of_an_unprotected_system_is_not_taken() {
+    let pair = Pair::of_office("", &ARCHIVE.replace("520M", "1M"));
+    let at = |address: &str| format!("{PROTECT} --address {address} --yes");
+    pair.fails("s1", &at("10.77.1.255"), "stands for its whole subnet");
+    let with_typo = format!("{} --local /srv/archiv", at("10.77.1.100"));
+    pair.fails("s1", &with_typo, "/srv/archiv does not exist");
+    pair.convert("10.77.1.100");
+    let repeated = pair.run("s1", &format!("{} --without archive", at("10.77.1.100")));
+    assert!(repeated.contains("only when a server is converted"));
+
+    pair.run("s1", "skcli module switchover office --wait 60");
+    pair.wait_healthy();
+    pair.run("s2", "skcli unprotect office --yes");
+    pair.fails("s2", &at("10.77.1.200"), "is in use");
+    pair.on_both("printf '[Service]\nStateDirectory=notes\nExecStart=python3 -m http.server 8090\n' >/etc/systemd/system/notes.service");
+    pair.run("s2", "systemctl start notes");
+    let as_service = "skcli protect notes --address 10.77.1.100 --yes";
+    pair.fails("s2", as_service, "belongs to the system office");
+    let unnamed = at("10.77.1.100").replace("--name office", "");
+    pair.run(
+        "s2",
+        &format!("if {unnamed} 2>/tmp/refusal; then exit 1; fi; $(sed -n 's/^ *next: //p' /tmp/refusal) --yes"),
+    );
+    pair.wait_healthy();
+    pair.until_client(SERVES);
+
+    pair.fails("s2", &at("10.77.1.101"), "with the address 10.77.1.100");
+    pair.run("s2", "skcli unprotect office --yes");
+    let output = pair.run("s2", &at("10.77.1.101"));
+    assert!(output.contains("that name 10.77.1.100 must name 10.77.1.101"));
+    pair.wait_healthy();
+    pair.cut("s2");
+    let serves_anew = SERVES.replace("1.100", "1.101");
+    pair.until_client(&format!("{serves_anew} && ! {SERVES}"));
+}
