@@ -215,7 +215,8 @@ fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
         Platform::Nspawn | Platform::Qemu => GUESTS_DEADLINE,
     };
     std::fs::create_dir_all(files::base())?;
-    let log_path = files::base().join("detached.log");
+    // Two starts at once would otherwise print each other's ID.
+    let log_path = files::base().join(format!("detached-{}.log", std::process::id()));
     let log = std::fs::File::create(&log_path)?;
     let mut command = Command::new(std::env::current_exe()?);
     command.args(
@@ -247,6 +248,7 @@ fn up_detached(options: &UpOptions) -> anyhow::Result<ExitCode> {
         }
     })?;
     let all = std::fs::read_to_string(&log_path)?;
+    std::fs::remove_file(&log_path)?;
     ensure!(came_up, "the lab did not start: {}", all.trim());
     std::io::copy(&mut said, &mut std::io::stdout())?;
     Ok(ExitCode::SUCCESS)
