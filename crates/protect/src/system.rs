@@ -12,6 +12,7 @@ pub mod observation;
 pub mod plan;
 mod ports;
 mod programs;
+pub mod requirements;
 pub mod runtime;
 mod services;
 mod sessions;

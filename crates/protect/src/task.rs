@@ -49,7 +49,8 @@ use crate::standby::{Adjust, CheckStandby, OwnData, Vacate};
 use crate::system::conversion::{AdoptSystem, ProveSystem, ReleaseSystem};
 use crate::system::observation::{ObserveSystem, Observed};
 use crate::system::plan::{self, PlanSystem};
-use crate::system::runtime::{AwaitBoot, CheckAddedDirectories, CheckSystemHost, InstallSystem};
+use crate::system::requirements::CheckSystemHost;
+use crate::system::runtime::{AwaitBoot, CheckAddedDirectories, InstallSystem};
 use crate::{Error, Result};
 
 /// The largest request or response.

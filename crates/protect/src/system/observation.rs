@@ -120,7 +120,7 @@ impl ObserveSystem {
             unchecked: Vec::new(),
             verdict,
             ports,
-            parts: runtime::kernel_modules(&self.system.root()),
+            parts: super::requirements::kernel_modules(&self.system.root()),
             substitutes: Vec::new(),
         };
         Ok(Observed {

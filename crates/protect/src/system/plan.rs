@@ -11,7 +11,8 @@ use super::conversion::{Conversion, STATE, Stage, units_with_processes};
 use super::files::{Entry, Files, Mounts, Uses};
 use super::firewall::Duty;
 use super::network::{self, Lan};
-use super::runtime::{self, CheckSystemHost};
+use super::requirements::{self, CheckSystemHost};
+use super::runtime;
 use super::sessions::{is_scope_of_service, listens_for_others};
 use super::subject::Subject;
 use super::units::{Census, Place, is_common, is_tracked};
@@ -107,13 +108,13 @@ impl PlanSystem {
                 "skcli protect UNIT --address IP    # or make SELinux permissive on both servers",
             ));
         }
-        let mut needs = CheckSystemHost::new(self.address, runtime::kernel_modules(root));
+        let mut needs = CheckSystemHost::new(self.address, requirements::kernel_modules(root));
         needs.clone().run(root)?;
         let directory = module::System::directory_on(root, &self.module);
         if let Some(conversion) = Conversion::read(&directory)? {
             return self.plan_again(&conversion, needs);
         }
-        runtime::require_program("rsync", "rsync")?;
+        requirements::require_program("rsync", "rsync")?;
         require_no_other_module(root)?;
         let server = Server::examine(&self.module, self.address, &self.exceptions)?;
         let (lan, files) = (&server.lan, &server.files);
@@ -146,7 +147,7 @@ impl PlanSystem {
                 .room
                 .push((files.directory(volume), own.map(|entry| entry.bytes).sum()));
         }
-        runtime::require_room(&copied)?;
+        requirements::require_room(&copied)?;
         let (occupied, _) = units_with_processes()?;
         let running = |place| {
             let services = server

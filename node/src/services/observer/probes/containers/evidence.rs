@@ -10,7 +10,7 @@ use protect::compose::Stack;
 use protect::compose::observation::{AuditStack, FindNeeds, StackState};
 use protect::compose::verdict::Verdict;
 use protect::connections::of_container;
-use protect::system::runtime::CheckSystemHost;
+use protect::system::requirements::CheckSystemHost;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use watcher::Query;
