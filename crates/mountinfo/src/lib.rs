@@ -8,7 +8,7 @@ use std::path::PathBuf;
 pub const SCRATCH_SOURCE: &str = "sidekick-scratch";
 
 /// One line of the table.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Mount {
     /// Its number.
     pub id: u64,

@@ -1,6 +1,8 @@
 //! The mounts that this process sees, from `/proc/self/mountinfo`: reading it never touches a mount, dead ones
 //! included.
 
+mod table;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -53,7 +55,7 @@ pub(crate) fn is_mirror(directory: &Path) -> bool {
 /// All directories for which [`is_mirror`] holds.
 pub(crate) fn mirrors() -> BTreeSet<PathBuf> {
     let mut points = BTreeSet::new();
-    for mount in mounts() {
+    for mount in mounts_in("/".as_ref()) {
         match is_ours(&mount) {
             true => points.insert(mount.point),
             false => points.remove(&mount.point),
@@ -64,12 +66,12 @@ pub(crate) fn mirrors() -> BTreeSet<PathBuf> {
 
 /// True when a file system other than our mirrors is mounted on `directory` (canonical), even below a mirror.
 pub(crate) fn is_foreign_mount(directory: &Path) -> bool {
-    mounts().any(|mount| mount.point == directory && !is_ours(&mount))
+    mounts_in(directory).any(|mount| mount.point == directory && !is_ours(&mount))
 }
 
 /// The mount points below `directory` (canonical), relative to it. Other mounts may hide some of them.
 pub fn points_below(directory: &Path) -> BTreeSet<PathBuf> {
-    mounts()
+    mounts_in(directory)
         .filter(|mount| mount.point != directory)
         .filter_map(|mount| Some(mount.point.strip_prefix(directory).ok()?.to_owned()))
         .collect()
@@ -88,7 +90,7 @@ pub(crate) fn foreign_points_below<'a>(
 
 /// The other file systems on the mirror of `directory`, each with its relative path.
 pub(crate) fn mounts_on_mirror(directory: &Path) -> Vec<(Mount, PathBuf)> {
-    on_mirror_in(mounts().collect(), directory)
+    on_mirror_in(mounts_in(directory).collect(), directory)
 }
 
 /// The same in the table `all`.
@@ -125,7 +127,7 @@ pub(crate) fn connection_of(directory: &Path) -> Option<u32> {
 
 /// The number of our mounts, covers included, that are stacked at the top of `directory` (canonical).
 pub(crate) fn own_layers(directory: &Path) -> usize {
-    let ours: Vec<_> = mounts()
+    let ours: Vec<_> = mounts_in(directory)
         .filter(|it| is_ours(it) && it.point == directory)
         .collect();
     let top = ours
@@ -141,7 +143,7 @@ pub(crate) const COVER_ID_OPTION: &str = "max_read=";
 
 /// The id of the cover on `directory` (canonical), even below a mirror.
 pub(crate) fn cover_id(directory: &Path) -> Option<u32> {
-    let ours = mounts().filter(|it| is_ours(it) && it.point == directory);
+    let ours = mounts_in(directory).filter(|it| is_ours(it) && it.point == directory);
     ours.filter_map(|it| {
         it.options
             .split(',')
@@ -159,7 +161,7 @@ pub(crate) fn detach(directory: &Path) -> io::Result<()> {
 
 /// The FUSE connection below our overlay, if that is the topmost mount on `directory` (canonical).
 pub(crate) fn overlaid_connection(directory: &Path) -> Option<u32> {
-    let stack = Vec::from_iter(mounts().filter(|it| it.point == directory));
+    let stack = Vec::from_iter(mounts_in(directory).filter(|it| it.point == directory));
     let top = stack
         .last()
         .filter(|it| is_ours(it) && it.kind == "overlay")?;
@@ -171,16 +173,27 @@ pub(crate) fn overlaid_connection(directory: &Path) -> Option<u32> {
 
 /// Our overlays on and below `directory` (canonical).
 pub(crate) fn overlays_in(directory: &Path) -> impl Iterator<Item = Mount> {
-    mounts()
-        .filter(move |it| is_ours(it) && it.kind == "overlay" && it.point.starts_with(directory))
+    mounts_in(directory).filter(|it| is_ours(it) && it.kind == "overlay")
 }
 
-fn mounts() -> impl DoubleEndedIterator<Item = Mount> {
-    mountinfo::read("self").unwrap_or_default().into_iter()
+/// The mounts on and below `directory`, in the order of the table.
+fn mounts_in(directory: &Path) -> impl DoubleEndedIterator<Item = Mount> + use<> {
+    let (table, prefix) = (table::current(), directory.as_os_str().as_encoded_bytes());
+    let prefix = prefix.strip_suffix(b"/").unwrap_or(prefix);
+    // Comparing bytes is several times faster than comparing the parts of paths.
+    let is_inside = |mount: &&Mount| {
+        let rest = mount
+            .point
+            .as_os_str()
+            .as_encoded_bytes()
+            .strip_prefix(prefix);
+        rest.is_some_and(|rest| matches!(rest, [] | [b'/', ..]))
+    };
+    Vec::from_iter(table.iter().filter(is_inside).cloned()).into_iter()
 }
 
 fn topmost(directory: &Path) -> Option<Mount> {
-    mounts().rfind(|mount| mount.point == directory)
+    mounts_in(directory).rfind(|mount| mount.point == directory)
 }
 
 fn is_ours(mount: &Mount) -> bool {

@@ -7,8 +7,8 @@
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
@@ -21,6 +21,12 @@ use crate::tick::until_tick;
 /// The kernel reports mounts at once, but never the renaming of a directory above one. So the path is also looked at
 /// this often.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+
+/// Each change of the mount table wakes all watches. After a look, each therefore pauses for this time multiplied by their number,
+/// so that mounting many directories does not cost the square of that.
+const PAUSE_PER_WATCH: Duration = Duration::from_millis(1);
+
+static WATCHES: AtomicU32 = AtomicU32::new(0);
 
 /// Called once, from a thread of its own.
 pub type OnLost = Box<dyn FnOnce() + Send>;
@@ -64,6 +70,7 @@ impl MountWatch {
         thread::Builder::new()
             .name("mirror-mount".into())
             .spawn(move || watching.run(&mounts, directory, connection, on_lost))?;
+        WATCHES.fetch_add(1, Ordering::Relaxed);
         Ok(MountWatch { shared })
     }
 
@@ -75,6 +82,7 @@ impl MountWatch {
 
 impl Drop for MountWatch {
     fn drop(&mut self) {
+        WATCHES.fetch_sub(1, Ordering::Relaxed);
         self.shared.is_over.store(true, Ordering::Release);
         // At the latest it ends at its next look.
         let _ = rustix::io::write(&self.shared.wakeup, &1_u64.to_ne_bytes());
@@ -98,8 +106,10 @@ impl MountState {
                 PollFd::new(&self.wakeup, PollFlags::IN),
             ];
             let pause = Timespec::try_from(until_tick(LOOKED_AT_EVERY)).ok();
+            let next_look = Instant::now() + PAUSE_PER_WATCH * WATCHES.load(Ordering::Relaxed);
             // The path is looked at after every wait, whatever has ended it.
             let _ = poll(&mut events, pause.as_ref());
+            thread::sleep(next_look.saturating_duration_since(Instant::now()));
         }
     }
 }
