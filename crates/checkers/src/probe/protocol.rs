@@ -1,12 +1,13 @@
 //! `<tcp protocol="...">`: the application responds to a request. The kernel accepts connections even for a frozen process.
 //!
-//! No probe needs a password, and any response counts, including an error or a closed connection. A restart would not fix crash recovery, a full
+//! No probe needs a password from the module, and any response counts, including an error or a closed connection. A restart would not fix crash recovery, a full
 //! connection limit or a changed password. A recognized refusal of new clients is only reported. The requests are chosen so that the servers do
 //! not log them.
 
 mod mysql_penalty;
 mod mysql_socket;
 mod postgresql_slots;
+mod redis_password;
 mod refusal;
 
 use super::host::Host;
@@ -98,6 +99,10 @@ impl Request {
         let is_postgresql = self.protocol == ProbeProtocol::Postgresql;
         if is_postgresql {
             response = self.begin_login(to).await.unwrap_or_default();
+        }
+        if self.protocol == ProbeProtocol::Redis && response.starts_with(b"-NOAUTH") {
+            let ping = timeout(OPTIONAL_STEP_MAX, redis_password::ping(to)).await;
+            response = ping.ok().flatten().unwrap_or_default();
         }
         let place = format!("{} port {}", to.ip(), to.port());
         let at_limit =
