@@ -20,7 +20,7 @@ pub use aside::AsideGroup;
 pub use copy::CopyGroup;
 pub use cover::CoverGroup;
 pub use names::{StreamName, is_state_of_directory, state_of_directory};
-pub use primary::PrimaryGroup;
+pub use primary::{PrimaryGroup, RegroupError};
 pub use secondary::SecondaryGroup;
 
 /// Does `work` for every item at the same time, so that deadlines do not add up and a disk that hangs keeps no other directory mounted.

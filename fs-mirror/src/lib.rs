@@ -36,7 +36,7 @@ pub use copy::{Copy, CopyConfig, DiskCall, EpochError, LocalFiles, OpenError};
 pub use epoch::Epoch;
 pub use gate::Gate;
 pub use group::{
-    AsideGroup, CopyGroup, CoverGroup, PrimaryGroup, SecondaryGroup, StreamName,
+    AsideGroup, CopyGroup, CoverGroup, PrimaryGroup, RegroupError, SecondaryGroup, StreamName,
     is_state_of_directory, state_of_directory,
 };
 pub use primary::resync::{Progress, ResyncLimit, ResyncPhase};

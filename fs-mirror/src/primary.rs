@@ -285,6 +285,10 @@ impl Primary {
         self.dialogue.lock().is_checkpointing()
     }
 
+    pub(crate) fn serves(&self, copy: &Arc<Copy>) -> bool {
+        Arc::ptr_eq(&self.copy, copy)
+    }
+
     pub(crate) fn is_nested(&self) -> bool {
         self.copy.is_nested()
     }

@@ -145,13 +145,13 @@ pub(crate) struct Add {
     /// Run this unit too, with its data and settings, which restarts the application; may be repeated
     #[arg(long, value_name = "UNIT")]
     pub(crate) unit: Vec<String>,
-    /// Run this Compose project too, with its volumes and files, which restarts the application; may be repeated
+    /// Run this Compose project too, with its volumes and files, which restarts that project; may be repeated
     #[arg(long, value_name = "PROJECT")]
     pub(crate) compose: Vec<String>,
-    /// Replicate this directory, which restarts the application, or copy it as the content of a farm; may be repeated
+    /// Replicate this directory, which restarts the application or the Compose projects that use it, or copy it as the content of a farm; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Vec<String>,
-    /// Stop replicating this directory, which restarts the application. Its files stay; may be repeated
+    /// Stop replicating this directory, which restarts the same. Its files stay; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) drop: Vec<String>,
     /// Copy and compare this configuration file or directory; may be repeated

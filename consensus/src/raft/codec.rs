@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn the_stored_change_of_directories_opens() {
-        let stored = [
+        let mut stored = [
             &[2, 38, 2, b'd', b'b'][..],
             &[7; 32],
             &[0, 1, 2, b'/', b'a', 0, 0, 3],
@@ -222,6 +222,9 @@ mod tests {
         let crate::state::Command::ChangeDirectories(change) = decode(&stored).unwrap() else {
             panic!("another command")
         };
+        stored[1] = 39;
+        let served = crate::state::Command::ChangeServedDirectories(change.clone());
+        assert_eq!(decode::<crate::state::Command>(&stored).unwrap(), served);
         assert_eq!(
             (change.source.0, change.configuration.directories),
             (3, vec!["/a".to_owned()])

@@ -87,6 +87,9 @@ impl ClusterState {
             Command::ChangeDirectories(change) => {
                 self.reconfigure_module(entry, &change.configuration, Some(change.source))
             }
+            Command::ChangeServedDirectories(change) => {
+                self.change_served_directories(entry, change)
+            }
             Command::UninstallModule(uninstall) => self.uninstall_module(entry, uninstall),
             Command::SetWanted(set) => self.set_wanted(entry, set),
             Command::ClaimFirst(claim) => self.claim_first(entry, claim),

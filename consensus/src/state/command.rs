@@ -131,6 +131,8 @@ pub enum Command {
     Rejoin(Rejoin),
     /// See [`ChangeDirectories`].
     ChangeDirectories(ChangeDirectories),
+    /// The same while the source serves as the only copy in sync. Release 0.4 cannot read it.
+    ChangeServedDirectories(ChangeDirectories),
 }
 
 /// The first entry of a cluster.
@@ -242,7 +244,7 @@ pub struct ReconfigureModule {
     pub package: PackageHash,
     /// When the secondary's answer counts.
     pub ack: AckMode,
-    /// The replicated directories; they can change only while the module is stopped.
+    /// The replicated directories; a [`Command::ReconfigureModule`] changes them only while the module is stopped.
     pub directories: Vec<String>,
     /// The virtual addresses.
     pub addresses: Vec<IpAddr>,

@@ -36,6 +36,14 @@ pub(super) fn overlap(a: &str, b: &str) -> bool {
     a.zip(b).all(|(a, b)| a == b)
 }
 
+/// True when each directory that only one of the lists has lies neither in nor around another one.
+pub(super) fn differ_in_separate_ones(old: &[String], new: &[String]) -> bool {
+    let all = || old.iter().chain(new);
+    all()
+        .filter(|path| !old.contains(path) || !new.contains(path))
+        .all(|path| all().all(|other| other == path || !overlap(path, other)))
+}
+
 fn plain(directory: &str) -> Result<&str, DirectoryProblem> {
     if directory.len() > PATH_BYTES_MAX {
         return Err(DirectoryProblem::TooLong);

@@ -11,7 +11,7 @@ use super::ids::{Epoch, EventId, ModuleName, PackageHash, ServerId};
 /// Most modules of a cluster.
 pub const MODULES_MAX: usize = 256;
 /// Most replicated directories of one module.
-pub const DIRECTORIES_MAX: usize = 64;
+pub const DIRECTORIES_MAX: usize = 320;
 /// Most virtual addresses of one module.
 pub const ADDRESSES_MAX: usize = 64;
 
@@ -135,6 +135,14 @@ pub enum Standing {
 }
 
 impl MirrorRecord {
+    /// True when `server`, which has mounted the directories `served`, may change to those of this record without unmounting the
+    /// others. No other copy may count, because it lacks the added ones.
+    pub fn may_replace_served(&self, server: ServerId, served: &[String]) -> bool {
+        self.primary == Some(server)
+            && self.in_sync.iter().eq([&server])
+            && super::directories::differ_in_separate_ones(served, &self.directories)
+    }
+
     /// The role that this record gives to the server `me`.
     #[must_use]
     pub fn standing(&self, me: ServerId) -> Standing {

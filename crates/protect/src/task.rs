@@ -2,7 +2,7 @@
 //!
 //! Requests and responses are JSON. Servers of different releases exchange them, so a new field needs a default.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
@@ -14,8 +14,8 @@ use crate::application::Application;
 use crate::audit::{Audit, Audited};
 use crate::comparison::{Groups, ListGroups};
 use crate::compose::lifecycle::{
-    AdoptProjects, AdoptStack, GuardStack, ReleaseImages, ReleaseStack, ResumeStack, StartStack,
-    StopStack,
+    AdoptProjects, AdoptStack, GuardStack, ReleaseImages, ReleaseStack, ResumeStack, StartProjects,
+    StartStack, StopProjects, StopStack,
 };
 use crate::compose::observation::{
     AuditStack, FindNeeds, ListMembers, ListProjects, ObserveStack, Project, StackState,
@@ -169,6 +169,8 @@ tasks! {
     StartStack -> Vec<String>,
     ResumeStack -> (),
     StopStack -> Vec<String>,
+    StopProjects -> BTreeSet<String>,
+    StartProjects -> Vec<String>,
     ObserveStack -> StackState,
     AuditStack -> Option<Error>,
     ReleaseImages -> (),

@@ -133,9 +133,20 @@ impl FileSystemPlace {
 /// # Errors
 /// The deadline passed, or `/proc` cannot be read.
 pub fn find_holder(directories: &[PathBuf], deadline: Duration) -> std::io::Result<Option<Holder>> {
-    find(directories, all_processes()?, deadline, Access::Any, |_| {
-        true
-    })
+    find_other_holder(directories, deadline, |_| false)
+}
+
+/// As [`find_holder`], but a holder that `is_exempt` does not count.
+///
+/// # Errors
+/// The same.
+pub fn find_other_holder(
+    directories: &[PathBuf],
+    deadline: Duration,
+    is_exempt: impl Fn(&Holder) -> bool,
+) -> std::io::Result<Option<Holder>> {
+    let counts = |holder: &Holder| !is_exempt(holder);
+    find(directories, all_processes()?, deadline, Access::Any, counts)
 }
 
 /// As [`find_holder`], but only these processes count.

@@ -18,6 +18,8 @@ use crate::{Aside, Copy, CopyConfig, Epoch, EpochError, OpenError};
 #[derive(Debug, Default)]
 pub struct CopyGroup {
     pub(super) copies: Vec<Arc<Copy>>,
+    /// The state directory of each, which identifies it.
+    pub(super) states: Vec<PathBuf>,
     pub(super) former_places: OnceLock<Vec<Aside>>,
 }
 
@@ -27,33 +29,50 @@ impl CopyGroup {
     /// # Errors
     /// See [`OpenError`].
     pub fn open(configs: Vec<CopyConfig>) -> Result<Arc<CopyGroup>, OpenError> {
+        CopyGroup::default().with(configs)
+    }
+
+    /// As [`CopyGroup::open`], but shares the copies that are open in this group. The others must not be nested in those.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn with(&self, configs: Vec<CopyConfig>) -> Result<Arc<CopyGroup>, OpenError> {
+        let shared = |config: &CopyConfig| {
+            let position = self.states.iter().position(|dir| *dir == config.state_dir);
+            position.map(|position| Arc::clone(&self.copies[position]))
+        };
         let mut copies: Vec<Arc<Copy>> = Vec::new();
         let (mut covered, mut watches) = (Vec::new(), Vec::new());
         for (number, config) in configs.iter().enumerate() {
             let mut watch = None;
             covered.push(match outer_of(&configs, number) {
-                Some(_) => None,
-                None => open_below_cover(config, &mut watch)?,
+                None if shared(config).is_none() => open_below_cover(config, &mut watch)?,
+                _ => None,
             });
             watches.push(watch);
         }
         // The first directory opens last, so that its note "was open" speaks for the group.
         for (number, config) in configs.iter().cloned().enumerate().rev() {
-            let state_dir = config.state_dir.clone();
-            let copy = match outer_of(&configs, number) {
-                Some((outer, path)) => {
-                    Copy::open_nested(config, &configs[outer], covered[outer].as_ref(), &path)?
+            let copy = match shared(&config) {
+                Some(copy) => copy,
+                None => {
+                    let copy = match outer_of(&configs, number) {
+                        Some((outer, path)) => {
+                            let cover = covered[outer].as_ref();
+                            Copy::open_nested(config, &configs[outer], cover, &path)?
+                        }
+                        None => {
+                            let cover = covered[number].as_ref().map(duplicate).transpose()?;
+                            Copy::open_at(config, cover, None)?
+                        }
+                    };
+                    *copy.watch.lock() = watches[number].take();
+                    if number > 0 {
+                        sync_name(&configs[number].state_dir)?;
+                    }
+                    copy
                 }
-                None => Copy::open_at(
-                    config,
-                    covered[number].as_ref().map(duplicate).transpose()?,
-                    None,
-                )?,
             };
-            *copy.watch.lock() = watches[number].take();
-            if number > 0 {
-                sync_name(&state_dir)?;
-            }
             let new = copy.directory();
             let mut others = copies
                 .iter()
@@ -68,8 +87,21 @@ impl CopyGroup {
         }
         Ok(Arc::new(CopyGroup {
             copies,
+            states: configs.into_iter().map(|config| config.state_dir).collect(),
             ..CopyGroup::default()
         }))
+    }
+
+    /// The copies that `former` does not share.
+    #[must_use]
+    pub fn without(&self, former: &CopyGroup) -> CopyGroup {
+        let all = self.copies.iter().cloned().zip(self.states.iter().cloned());
+        let (copies, states) = all.filter(|(_, dir)| !former.states.contains(dir)).unzip();
+        CopyGroup {
+            copies,
+            states,
+            ..CopyGroup::default()
+        }
     }
 
     /// As [`Copy::epoch_before_boot`], for the directories of a module: the newest epoch of any of them.

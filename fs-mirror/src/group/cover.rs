@@ -25,6 +25,13 @@ impl CoverGroup {
         Ok(covers.collect::<Result<Option<_>, _>>()?.map(CoverGroup))
     }
 
+    /// Takes over the `added` covers, and forgets those of directories that `copies` lacks.
+    pub fn regroup(&mut self, copies: &CopyGroup, added: CoverGroup) {
+        self.0
+            .retain(|cover| copies.outermost().any(|copy| cover.is_of(copy)));
+        self.0.extend(added.0);
+    }
+
     /// True when a mirror is still mounted over one of them, which then cannot come off.
     pub fn is_below_mirror(&self) -> bool {
         self.0.iter().any(Cover::is_below_mirror)

@@ -1,6 +1,7 @@
 //! This server as primary of all directories of a module.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,14 +16,62 @@ use crate::primary::verify::{Verifier, VerifyError};
 use crate::primary::{PrimaryEventSink, PrimaryStartError, RecordError};
 use crate::stream::stats::ReplicationStats;
 use crate::{
-    DrainError, Epoch, Gate, Hello, Link, Primary, PrimaryEvent, PrimaryOptions, Progress,
+    Copy, DrainError, Epoch, Gate, Hello, Link, Primary, PrimaryEvent, PrimaryOptions, Progress,
     StopError, Unmount,
 };
 
 /// One [`Primary`] for each directory. The methods fail as those of a single one do, with the first error.
-#[derive(Debug)]
 pub struct PrimaryGroup {
-    primaries: Vec<Primary>,
+    primaries: Vec<Arc<Primary>>,
+    tenure: Arc<Tenure>,
+}
+
+/// What the directories share, also across a change of the group.
+struct Tenure {
+    gate: Arc<Gate>,
+    options: PrimaryOptions,
+    events: PrimaryEventSink,
+    tally: Mutex<ResyncTally>,
+    directories: AtomicUsize,
+}
+
+/// Why the directories of a primary were not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RegroupError {
+    /// A removed directory did not come off.
+    #[error(transparent)]
+    Stop(#[from] StopError),
+    /// An added one was not mounted.
+    #[error(transparent)]
+    Start(#[from] PrimaryStartError),
+}
+
+impl Tenure {
+    fn start(
+        self: &Arc<Tenure>,
+        retained: Option<RetainedMount>,
+        copy: &Arc<Copy>,
+        epoch: Epoch,
+        counts_peer: bool,
+    ) -> Result<Arc<Primary>, PrimaryStartError> {
+        let tenure = Arc::clone(self);
+        let sink = Box::new(move |event| {
+            let directories = tenure.directories.load(Ordering::Acquire);
+            let event = tenure.tally.lock().pass(event, directories);
+            if let Some(event) = event {
+                (tenure.events)(event);
+            }
+        });
+        let (copy, gate) = (Arc::clone(copy), Arc::clone(&self.gate));
+        Primary::start_on(retained, copy, epoch, counts_peer, gate, sink, self.options)
+            .map(Arc::new)
+    }
+}
+
+impl std::fmt::Debug for PrimaryGroup {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.primaries.fmt(formatter)
+    }
 }
 
 impl PrimaryGroup {
@@ -39,27 +88,46 @@ impl PrimaryGroup {
     ) -> Result<PrimaryGroup, PrimaryStartError> {
         // No directory is nested then, so they are mounted in this order.
         let retained = Mutex::new(retained.into_iter());
-        let (tally, directories) = (Mutex::new(ResyncTally::default()), copies.copies.len());
-        let sink = Arc::new(move |event| {
-            let event = tally.lock().pass(event, directories);
-            if let Some(event) = event {
-                events(event);
-            }
+        let tenure = Arc::new(Tenure {
+            gate,
+            options,
+            events,
+            tally: Mutex::default(),
+            directories: AtomicUsize::new(copies.copies.len()),
         });
-        let primaries = copies.mount_all(|copy| {
-            let (copy, gate, sink) = (Arc::clone(copy), Arc::clone(&gate), Arc::clone(&sink));
-            let sink = Box::new(move |event| sink(event));
-            Primary::start_on(
-                retained.lock().next(),
-                copy,
-                epoch,
-                counts_peer,
-                gate,
-                sink,
-                options,
-            )
+        let primaries = copies
+            .mount_all(|copy| tenure.start(retained.lock().next(), copy, epoch, counts_peer))?;
+        Ok(PrimaryGroup { primaries, tenure })
+    }
+
+    /// The group that serves `copies`, which come from [`CopyGroup::with`]. The directories that both have stay mounted. No session may
+    /// run, and the record of `epoch` must not count the peer.
+    ///
+    /// # Errors
+    /// This group may have lost directories, so it must be stopped.
+    pub fn regrouped(
+        &self,
+        copies: &CopyGroup,
+        epoch: Epoch,
+    ) -> Result<PrimaryGroup, RegroupError> {
+        let tenure = Arc::clone(&self.tenure);
+        let is_removed =
+            |primary: &&Arc<Primary>| !copies.copies.iter().any(|copy| primary.serves(copy));
+        side_by_side(self.primaries.iter().filter(is_removed), |primary| {
+            primary.stop(Unmount::Clean)
         })?;
-        Ok(PrimaryGroup { primaries })
+        let primaries = copies.mount_all(|copy| {
+            match self.primaries.iter().find(|primary| primary.serves(copy)) {
+                Some(primary) => Ok(Arc::clone(primary)),
+                None => tenure.start(None, copy, epoch, false),
+            }
+        })?;
+        tenure.directories.store(primaries.len(), Ordering::Release);
+        Ok(PrimaryGroup { primaries, tenure })
+    }
+
+    fn each(&self) -> impl Iterator<Item = &Primary> {
+        self.primaries.iter().map(Arc::as_ref)
     }
 
     /// Sets the callback of every directory; see [`Primary::on_lone_write`].
@@ -137,7 +205,7 @@ impl PrimaryGroup {
     /// The changes that were made to the copies by hand, and the files that were set aside from them.
     pub fn aside(&self) -> AsideGroup {
         AsideGroup(
-            self.primaries.iter().map(Primary::aside).cloned().collect(),
+            self.each().map(Primary::aside).cloned().collect(),
             Vec::new(),
         )
     }
@@ -163,7 +231,7 @@ impl PrimaryGroup {
 
     /// Returns when every directory is on its disk here.
     pub fn sync(&self) -> Result<(), DrainError> {
-        side_by_side(&self.primaries, Primary::sync)
+        side_by_side(self.each(), Primary::sync)
     }
 
     /// Takes every mount off, also when one of them fails.
@@ -182,12 +250,12 @@ impl PrimaryGroup {
 
     /// True when the secondary has had a session for any directory.
     pub fn was_attached(&self) -> bool {
-        self.primaries.iter().any(Primary::was_attached)
+        self.each().any(Primary::was_attached)
     }
 
     /// The figures of each directory.
     pub fn stats(&self) -> Vec<ReplicationStats> {
-        self.primaries.iter().map(Primary::stats).collect()
+        self.each().map(Primary::stats).collect()
     }
 
     /// True when the secondary is slow in any directory.
@@ -211,12 +279,12 @@ impl PrimaryGroup {
 
     /// True while any directory makes a checkpoint.
     pub fn is_checkpointing(&self) -> bool {
-        self.primaries.iter().any(Primary::is_checkpointing)
+        self.each().any(Primary::is_checkpointing)
     }
 
     /// Prepares a verification of each directory.
     pub fn verifiers(&self) -> Result<Vec<Verifier>, VerifyError> {
-        self.primaries.iter().map(Primary::verifier).collect()
+        self.each().map(Primary::verifier).collect()
     }
 
     /// The sums of the last resync, in the phase of the slowest directory.
@@ -233,7 +301,7 @@ impl PrimaryGroup {
             bytes_done: one.bytes_done + other.bytes_done,
             bytes_sent: one.bytes_sent + other.bytes_sent,
         };
-        let each = self.primaries.iter().map(Primary::progress);
+        let each = self.each().map(Primary::progress);
         each.reduce(sum).unwrap_or_default()
     }
 }

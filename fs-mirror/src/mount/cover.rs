@@ -47,6 +47,10 @@ impl Cover {
         }))
     }
 
+    pub(crate) fn is_of(&self, copy: &Copy) -> bool {
+        self.directory == copy.directory()
+    }
+
     pub(crate) fn is_below_mirror(&self) -> bool {
         mount_table::connection_of(&self.directory).is_some_and(|top| top != self.connection)
     }

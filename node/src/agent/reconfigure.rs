@@ -80,7 +80,7 @@ impl Reconfiguring {
 }
 
 /// Fetches and unpacks a package, and notes it as `version`.
-pub(super) async fn unpack(
+pub(crate) async fn unpack(
     member: Arc<Member>,
     module: ModuleName,
     package: PackageHash,

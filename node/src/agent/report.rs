@@ -60,6 +60,8 @@ pub struct Report {
     pub copy: CopyReport,
     /// This server was stopped without its copy, and the record goes on naming it primary.
     pub keeps_role: bool,
+    /// The directories on which the application was last started, as the record names them.
+    pub directories: Option<Vec<String>>,
     /// The copies, while they are open.
     pub copies: Weak<CopyGroup>,
     /// `<service>` of a mirror, as it is in force here.
@@ -155,6 +157,7 @@ impl Default for Report {
             diverged_since: None,
             copy: CopyReport::Unknown,
             keeps_role: false,
+            directories: None,
             copies: Weak::new(),
             service: None,
             trouble: None,

@@ -52,7 +52,7 @@ pub(super) async fn restore_flags(copies: &CopyGroup) {
 }
 
 /// The same for the directories that have left the module of `record`. Blocks.
-pub(super) fn restore_former_flags(module_dir: &Path, record: &MirrorRecord) -> io::Result<()> {
+pub(crate) fn restore_former_flags(module_dir: &Path, record: &MirrorRecord) -> io::Result<()> {
     for (directory, state_dir) in slots::former_directories(module_dir, record)? {
         let result = fs_mirror::Copy::restore_flags_of(&directory, &state_dir);
         report_flags(record.name.as_str(), &directory, result);

@@ -18,7 +18,7 @@ use store::StateFile;
 use crate::paths::Paths;
 
 /// A directory, and what distinguishes it from the mount point of a missing disk. Device numbers may change at boot.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Entry {
     path: PathBuf,
     inode: u64,
@@ -54,9 +54,21 @@ impl CoveredList {
 
     /// Lists the directories of `copies` durably, and uncovers those that the module has no more.
     pub(crate) fn write(&self, copies: &CopyGroup) -> anyhow::Result<()> {
+        self.write_beside(copies, &[])
+    }
+
+    /// The same while the directories are mounted. Their entries stay, because a boot will not find what is mounted on a mirror.
+    pub(crate) fn amend(&self, copies: &CopyGroup) -> anyhow::Result<()> {
+        self.write_beside(copies, &self.read().unwrap_or_default())
+    }
+
+    fn write_beside(&self, copies: &CopyGroup, kept: &[Entry]) -> anyhow::Result<()> {
         let mut entries = Vec::new();
         for copy in copies.outermost() {
-            entries.push(Entry::new(copy.directory(), &status_of(copy)?));
+            entries.push(match kept.iter().find(|old| old.path == copy.directory()) {
+                Some(old) => old.clone(),
+                None => Entry::new(copy.directory(), &status_of(copy)?),
+            });
         }
         let before = self.read().unwrap_or_default();
         if before == entries {

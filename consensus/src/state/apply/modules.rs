@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::super::ClusterState;
 use super::super::command::{
-    Accepted, InstallModule, ReconfigureModule, SetWanted, UninstallModule,
+    Accepted, ChangeDirectories, InstallModule, ReconfigureModule, SetWanted, UninstallModule,
 };
 use super::super::directories;
 use super::super::events::EventKind;
@@ -80,6 +80,56 @@ impl ClusterState {
         Ok(())
     }
 
+    /// The record with the configuration of `command`, and with the same roles.
+    fn reconfigured(&self, command: &ReconfigureModule) -> Result<MirrorRecord, Rejection> {
+        let name = &command.name;
+        let record = self.module(name)?;
+        // With files and without, the in-sync set means different things.
+        if command.directories.is_empty() == record.has_files() {
+            let given = command.directories.len();
+            return Err(Rejection::DirectoryCount { given });
+        }
+        let directories = self.check_directories(name, record.servers, &command.directories)?;
+        self.check_addresses(name, &command.addresses)?;
+        Ok(MirrorRecord {
+            package: command.package,
+            addresses: command.addresses.clone(),
+            heart_timeout_ms: command.heart_timeout_ms,
+            ack: command.ack,
+            directories,
+            ..record.clone()
+        })
+    }
+
+    pub(super) fn change_served_directories(
+        &mut self,
+        entry: EntryContext<'_>,
+        command: &ChangeDirectories,
+    ) -> Result<Accepted, Rejection> {
+        let name = &command.configuration.name;
+        let (record, mut changed) = (
+            self.module(name)?,
+            self.reconfigured(&command.configuration)?,
+        );
+        if changed == *record {
+            return Ok(Accepted::Unchanged);
+        }
+        if !changed.may_replace_served(command.source, &record.directories) {
+            return Err(Rejection::ModuleRunning {
+                module: name.clone(),
+                why: RunningConflict::Directories,
+            });
+        }
+        // An addition of the peer that was proposed for the former directories is then refused.
+        changed.epoch = record.epoch.next();
+        let kind = EventKind::ModuleReconfigured {
+            first_start_again: false,
+        };
+        self.record(entry, Some((name, changed.epoch)), kind, None);
+        self.modules.insert(name.clone(), changed);
+        Ok(Accepted::Done)
+    }
+
     /// `source` is that of a `ChangeDirectories`.
     pub(super) fn reconfigure_module(
         &mut self,
@@ -87,28 +137,8 @@ impl ClusterState {
         command: &ReconfigureModule,
         source: Option<ServerId>,
     ) -> Result<Accepted, Rejection> {
-        let &ReconfigureModule {
-            ref name,
-            package,
-            ack,
-            ref directories,
-            ref addresses,
-            heart_timeout_ms,
-        } = command;
-        let record = self.module(name)?;
-        // With files and without, the in-sync set means different things.
-        if directories.is_empty() == record.has_files() {
-            let given = directories.len();
-            return Err(Rejection::DirectoryCount { given });
-        }
-        let directories = self.check_directories(name, record.servers, directories)?;
-        self.check_addresses(name, addresses)?;
-        let mut changed = record.clone();
-        changed.package = package;
-        changed.addresses = addresses.to_vec();
-        changed.heart_timeout_ms = heart_timeout_ms;
-        changed.ack = ack;
-        changed.directories = directories;
+        let name = &command.name;
+        let (record, mut changed) = (self.module(name)?, self.reconfigured(command)?);
         if changed == *record {
             return Ok(Accepted::Unchanged);
         }

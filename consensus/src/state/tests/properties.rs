@@ -187,7 +187,7 @@ fn command() -> impl Strategy<Value = (Command, u8)> {
             ack(),
             directories(),
             heart(),
-            proptest::option::of(server())
+            proptest::option::of((server(), any::<bool>()))
         )
             .prop_map(move |(name, ack, directories, heart_timeout_ms, source)| {
                 let configuration = ReconfigureModule {
@@ -199,11 +199,15 @@ fn command() -> impl Strategy<Value = (Command, u8)> {
                     heart_timeout_ms,
                 };
                 match source {
-                    Some(source) => {
-                        Command::ChangeDirectories(crate::state::command::ChangeDirectories {
+                    Some((source, is_served)) => {
+                        let change = crate::state::command::ChangeDirectories {
                             configuration,
                             source,
-                        })
+                        };
+                        match is_served {
+                            true => Command::ChangeServedDirectories(change),
+                            false => Command::ChangeDirectories(change),
+                        }
                     }
                     None => Command::ReconfigureModule(configuration),
                 }

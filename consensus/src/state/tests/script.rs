@@ -152,7 +152,9 @@ impl Script {
                 replaced_at: words.number("at_entry").unwrap_or(self.index),
             }),
             "start" | "declare" | "withdraw" => self.presence_command(words),
-            "install" | "reconfigure" | "directories" | "uninstall" => self.module_command(words),
+            "install" | "reconfigure" | "directories" | "served" | "uninstall" => {
+                self.module_command(words)
+            }
             "want" | "claim" | "drop" | "add" | "swap" | "stepdown" | "takeover" | "force"
             | "discard" | "serves" => self.role_command(words),
             "farm" | "refarm" | "offer" | "confirm" | "drain" | "undrain" => {
@@ -252,17 +254,23 @@ impl Script {
                     heart_timeout_ms,
                 })
             }
-            "directories" => Command::ChangeDirectories(crate::state::command::ChangeDirectories {
-                configuration: ReconfigureModule {
-                    name,
-                    package,
-                    ack,
-                    directories,
-                    addresses,
-                    heart_timeout_ms,
-                },
-                source: self.id(words.at(2)),
-            }),
+            verb @ ("directories" | "served") => {
+                let change = crate::state::command::ChangeDirectories {
+                    configuration: ReconfigureModule {
+                        name,
+                        package,
+                        ack,
+                        directories,
+                        addresses,
+                        heart_timeout_ms,
+                    },
+                    source: self.id(words.at(2)),
+                };
+                match verb {
+                    "served" => Command::ChangeServedDirectories(change),
+                    _ => Command::ChangeDirectories(change),
+                }
+            }
             "reconfigure" => Command::ReconfigureModule(ReconfigureModule {
                 name,
                 package,

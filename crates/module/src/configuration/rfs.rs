@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Most replicated directories of a module. Each has its own mount, threads and connection.
-pub const DIRECTORIES_MAX: usize = 64;
+pub const DIRECTORIES_MAX: usize = 320;
 
 /// Longest path of a replicated directory.
 const PATH_BYTES_MAX: usize = 1024;
@@ -242,7 +242,7 @@ fn read_directories(
         return Err(not_yet(
             *at,
             what,
-            "a module has at most 64 directories: name one that holds several of them",
+            "a module has at most 320 directories: name one that holds several of them",
         ));
     }
     if found.is_empty() {

@@ -211,11 +211,22 @@ impl Container {
     }
 
     /// The program and arguments of that check.
-    pub(super) fn health_command(&self) -> Vec<&str> {
+    fn health_command(&self) -> Vec<&str> {
         match &Vec::from_iter(items(&self.json["Config"]["Healthcheck"]["Test"]).map(text))[..] {
             ["CMD-SHELL", script] => vec!["/bin/sh", "-c", script],
             ["CMD", words @ ..] | words => words.to_vec(),
         }
+    }
+
+    /// Runs that check now. An engine runs the first one only after its interval, which is 30 s by default.
+    pub(super) fn passes_check(&self, client: super::Client) -> bool {
+        let check = client
+            .command(&["exec", self.id()])
+            .args(self.health_command());
+        check
+            .within(std::time::Duration::from_secs(5))
+            .run()
+            .is_ok()
     }
 
     /// The restarts by its policy since its last requested start.

@@ -2,15 +2,16 @@
 
 mod start;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use self::start::{Occasion, Start};
-use super::container::start_order;
+use super::container::{Container, Mount, start_order};
+use super::engine::Client;
 use super::guard::Flag;
 use super::holding::Holds;
 use super::observation::ObserveStack;
@@ -18,6 +19,7 @@ use super::record::Record;
 use super::verdict::Verdict;
 use super::{Stack, observation};
 use crate::error::{Context as _, Result};
+use crate::{paths, tree};
 
 /// Writes the first record, while the containers still run without the module.
 #[derive(Serialize, Deserialize)]
@@ -85,7 +87,7 @@ impl ResumeStack {
         // This also records the last changes, which a start would otherwise undo.
         if let Verdict::Halted(_) = ObserveStack::passive(self.0.clone()).run(root)?.verdict {
             let _lock = self.0.guard(root).lock()?;
-            Start::run(&self.0, root, Occasion::Resume)?;
+            Start::run(&self.0, root, Occasion::Resume(&self.0.settings.projects))?;
         }
         Ok(())
     }
@@ -115,35 +117,106 @@ impl StopStack {
         let recorded = was_started
             .then(|| observation::record(stack, root, &containers))
             .transpose();
-        let mut result = guard
+        let marked = guard
             .set(Flag::Started, false)
-            .at("mark the stop of", &stack.module)
-            .and(recorded.map(drop));
-        let active = Vec::from_iter(containers.iter().filter(|it| it.is_active()));
-        // Podman refuses to stop a paused container, which would then be killed. If this fails, so does the stop.
-        for paused in active
+            .at("mark the stop of", &stack.module);
+        let stopped = stop_in_order(client, &containers, |_| true, was_started);
+        marked.and(recorded).and(stopped)
+    }
+}
+
+/// Stops the active `containers` that `is_due`, each after those that need it. Returns their names.
+fn stop_in_order(
+    client: Client,
+    containers: &[Container],
+    is_due: impl Fn(&Container) -> bool,
+    may_unpause: bool,
+) -> Result<Vec<String>> {
+    let active = containers.iter();
+    let active =
+        Vec::from_iter(active.filter(|container| container.is_active() && is_due(container)));
+    // Podman refuses to stop a paused container, which would then be killed. If this fails, so does the stop.
+    for paused in active
+        .iter()
+        .filter(|it| may_unpause && it.status() == "paused")
+    {
+        let _ = client.run(&["unpause", paused.id()]);
+    }
+    let order = start_order(BTreeMap::from_iter(
+        active
             .iter()
-            .filter(|it| was_started && it.status() == "paused")
-        {
-            let _ = client.run(&["unpause", paused.id()]);
+            .map(|it| (it.name().to_owned(), it.dependencies(containers))),
+    ));
+    let mut result = Ok(());
+    for group in order.iter().rev() {
+        let ids = active
+            .iter()
+            .filter(|it| group.iter().any(|name| name == it.name()))
+            .map(|it| it.id());
+        result = result.and(
+            client
+                .run(&Vec::from_iter(["stop"].into_iter().chain(ids)))
+                .map(drop),
+        );
+    }
+    result.map(|()| order.concat())
+}
+
+/// Stops the projects that can reach one of the `directories`, which are about to join or leave the mirror.
+#[derive(Serialize, Deserialize)]
+pub struct StopProjects {
+    /// All projects.
+    pub stack: Stack,
+    /// As the module names them.
+    pub directories: Vec<PathBuf>,
+}
+
+impl StopProjects {
+    /// Returns their names, also when it is repeated.
+    pub(crate) fn run(self, root: &Path) -> Result<BTreeSet<String>> {
+        let (stack, guard) = (&self.stack, self.stack.guard(root));
+        let _lock = guard.lock()?;
+        let containers = stack.track(root)?;
+        if guard.has(Flag::Started) {
+            // A container that was created since the last observation must be known to the next start.
+            observation::record(stack, root, &containers)?;
         }
-        let order = start_order(BTreeMap::from_iter(
-            active
-                .iter()
-                .map(|it| (it.name().to_owned(), it.dependencies(&containers))),
-        ));
-        for group in order.iter().rev() {
-            let ids = active
-                .iter()
-                .filter(|it| group.iter().any(|name| name == it.name()))
-                .map(|it| it.id());
-            result = result.and(
-                client
-                    .run(&Vec::from_iter(["stop"].into_iter().chain(ids)))
-                    .map(drop),
-            );
-        }
-        result.map(|()| order.concat())
+        let mounts = tree::mounts()?;
+        let real = |path: &PathBuf| paths::real_as_far_as_local(path, &[], &mounts);
+        let directories = Vec::from_iter(self.directories.iter().map(real));
+        let reaches = |mount: &Mount| {
+            let source = real(&mount.source);
+            // A monitor that only reads the whole server gets the new mount by propagation.
+            let is_monitor = source == Path::new("/") && mount.is_propagated && !mount.is_writable;
+            let overlaps = |directory: &PathBuf| {
+                source.starts_with(directory) || directory.starts_with(&source)
+            };
+            !is_monitor && directories.iter().any(overlaps)
+        };
+        let users = containers
+            .iter()
+            .filter(|container| container.mounts().iter().any(reaches));
+        let projects = BTreeSet::from_iter(users.map(|user| user.project().to_owned()));
+        let is_due = |container: &Container| projects.contains(container.project());
+        stop_in_order(stack.client(), &containers, is_due, true)?;
+        Ok(projects)
+    }
+}
+
+/// Starts the projects of a [`StopProjects`] again. Like [`ResumeStack`], it does not set [`Flag::Started`].
+#[derive(Serialize, Deserialize)]
+pub struct StartProjects {
+    /// All projects.
+    pub stack: Stack,
+    /// The names of those to start.
+    pub projects: BTreeSet<String>,
+}
+
+impl StartProjects {
+    /// Returns lines for the log of the module.
+    pub(crate) fn run(self, root: &Path) -> Result<Vec<String>> {
+        let _lock = self.stack.guard(root).lock()?;
+        Start::run(&self.stack, root, Occasion::Resume(&self.projects))
     }
 }
 

@@ -90,6 +90,22 @@ impl ObserveStack {
         }
         correct_stops(stack, &mut containers)?;
         let record = record(stack, root, &containers)?;
+        let may_ask = !guard.has(Flag::Frozen);
+        std::thread::scope(|scope| {
+            let is_starting = |container: &&mut Container| {
+                container.status() == "running" && container.health() == "starting"
+            };
+            for container in containers
+                .iter_mut()
+                .filter(|container| may_ask && is_starting(container))
+            {
+                scope.spawn(move || {
+                    if container.passes_check(client) {
+                        container.json["State"]["Health"]["Status"] = "healthy".into();
+                    }
+                });
+            }
+        });
         let judge = Judge {
             client,
             module: &stack.module,

@@ -31,8 +31,8 @@ pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(3);
 /// Handshakes under way. A primary opens 16 at once for each module, and one for each directory when a LAN fails. Many more come
 /// from a broken or hostile machine, and are closed unread.
 pub(super) const HANDSHAKES: Limits = Limits {
-    total: 512,
-    per_source: 160,
+    total: 1024,
+    per_source: 400,
 };
 /// Connections without a certificate.
 const STRANGERS: Limits = Limits {

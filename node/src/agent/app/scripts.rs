@@ -214,6 +214,7 @@ impl Application {
     /// Takes the scripts of `next` for future runs; scripts under way go on unchanged. A module that has a role runs `update`.
     pub(crate) fn take_scripts(&mut self, next: Application) {
         let scripts = next.runner.scripts.replacing(&self.runner.scripts);
+        self.directories = next.directories;
         self.runner = Runner {
             scripts: Arc::new(scripts),
             last_begun: Arc::clone(&self.runner.last_begun),

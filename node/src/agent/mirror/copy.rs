@@ -5,7 +5,7 @@
 //! finds those that were made all the same.
 
 pub(super) mod boot_start;
-mod bypass;
+pub(super) mod bypass;
 pub(super) mod cover;
 pub(super) mod directories;
 pub(super) mod disk_failure;

@@ -59,8 +59,8 @@ pub(crate) struct Installed {
     pub(super) configuration: Configuration,
     /// Empty while the stopped module is closed.
     pub(super) copy: Arc<CopyGroup>,
-    /// The directories of the record with which this was prepared.
-    recorded_directories: Vec<String>,
+    /// The directories of `copy`, as the record names them.
+    pub(super) recorded_directories: Vec<String>,
     heart: HeartWords,
     pub(super) tuning: MirrorTuning,
     pub(super) addition: Arc<PendingAdd>,
@@ -113,7 +113,7 @@ impl Installed {
             Ok::<_, NotReady>(Arc::new(addition))
         });
         let addition = opening.await?;
-        let copy = open_copy(member, record, &configuration, &tuning).await?;
+        let copy = open_copy(member, record, &configuration, &tuning, Arc::default()).await?;
         for directory in copy.outermost().map(|it| it.directory().to_owned()) {
             // After a failure the next backup tries again.
             tokio::task::spawn_blocking(move || {
@@ -137,7 +137,7 @@ impl Installed {
         }))
     }
 
-    /// True when the module must be prepared again, because directories were added or removed.
+    /// True when directories were added or removed.
     pub(super) fn has_other_directories(&self, record: Option<&MirrorRecord>) -> bool {
         record.is_some_and(|it| it.directories != self.recorded_directories)
     }
@@ -184,7 +184,7 @@ impl Installed {
         }
     }
 
-    fn put_in_force(
+    pub(super) fn put_in_force(
         &mut self,
         cx: &Context,
         role: &mut Role,
@@ -211,11 +211,13 @@ impl Installed {
     }
 }
 
+/// Opens the directories of `record` that `open` does not have.
 pub(super) async fn open_copy(
     member: &Member,
     record: &MirrorRecord,
     configuration: &Configuration,
     tuning: &MirrorTuning,
+    open: Arc<CopyGroup>,
 ) -> Result<Arc<CopyGroup>, NotReady> {
     let mut configs = with_local_files(copy_configs(member, record)?, configuration);
     for config in &mut configs {
@@ -238,7 +240,7 @@ pub(super) async fn open_copy(
     );
     // Opening blocks while a mount does not answer, so it gets a thread of its own.
     blocking(move || {
-        let copy = CopyGroup::open(configs)?;
+        let copy = open.with(configs)?;
         copy.include_saved(crate::modules::slots::places_of_saved_files(
             &module_dir,
             &replicated,

@@ -4,6 +4,7 @@ mod closing;
 mod events;
 mod guest_move;
 mod proposals;
+mod regrouping;
 mod rule_actions;
 mod status;
 mod steps;
@@ -66,6 +67,7 @@ pub(super) struct MirrorAgent {
     health: CopyHealth,
     sessions: Sessions,
     closing: closing::Closing,
+    regrouping: regrouping::Regrouping,
     overlay: PackageOverlay,
     switchover: Switchover,
     guest_move: guest_move::GuestMove,
@@ -120,6 +122,7 @@ impl MirrorAgent {
             planner,
             sessions: Sessions::default(),
             closing: closing::Closing::default(),
+            regrouping: regrouping::Regrouping::default(),
             overlay: PackageOverlay::default(),
             switchover: Switchover::default(),
             guest_move: guest_move::GuestMove::default(),
@@ -202,6 +205,7 @@ impl MirrorAgent {
             return Turn::PathChanged;
         }
         let has_acted = self.act(&view, goal).await
+            || self.regroup(record, goal).await
             || self.keep_guest(goal)
             || self.follow_rules(record, goal)
             || self.pass_on_failing(record, goal)
@@ -292,7 +296,9 @@ impl MirrorAgent {
             failures,
             is_prepared: self.directories.is_checked() && application.state() != ScriptState::Stop,
             has_lost_mount: match &self.role {
-                _ if self.installed.has_other_directories(record) => true,
+                _ if self.installed.has_other_directories(record) && !self.may_regroup(record) => {
+                    true
+                }
                 Role::Primary(primary) => primary.has_lost_mount(),
                 Role::Secondary(secondary) => secondary.has_lost_mount(),
                 Role::Nothing => false,

@@ -278,6 +278,14 @@ impl Report {
             Stage::Serving if self.is_script_running => {
                 (Quality::Transient, "restarting the application")
             }
+            Stage::Serving
+                if self
+                    .directories
+                    .iter()
+                    .any(|served| *served != record.directories) =>
+            {
+                (Quality::Transient, "changing its directories")
+            }
             Stage::Serving if !record.has_files() => (Quality::Ready, "nothing is replicated"),
             Stage::Serving if is_alone && self.failures.disk.is_some() => (
                 Quality::NotReady,

@@ -283,6 +283,7 @@ fn risk_of(command: &Command, name: impl Fn(ServerId) -> String) -> Option<Strin
         | Command::InstallModule(_)
         | Command::ReconfigureModule(_)
         | Command::ChangeDirectories(_)
+        | Command::ChangeServedDirectories(_)
         | Command::UninstallModule(_)
         | Command::SetWanted(_)
         | Command::ClaimFirst(_)

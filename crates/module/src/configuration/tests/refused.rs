@@ -275,11 +275,11 @@ fn what_comes_later_is_refused_by_name() {
         (
             rfs(&format!(
                 "<rfs>{}</rfs>",
-                (1..=65)
+                (1..=321)
                     .map(|n| format!("\n<replicated dir=\"/srv/{n}\"/>"))
                     .collect::<String>()
             )),
-            "line 67, column 13: not supported yet: one more <replicated dir=\"/srv/65\"> (a module has at most 64 directories: name one that holds several of them)",
+            "line 323, column 13: not supported yet: one more <replicated dir=\"/srv/321\"> (a module has at most 320 directories: name one that holds several of them)",
         ),
     ]);
 }

@@ -20,11 +20,11 @@ const PULLS_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Occasion {
+pub(super) enum Occasion<'a> {
     /// This server has become the primary. A container that already runs may have the mounts of a standby.
     Start,
-    /// A maintenance has ended. A container that runs has clients, or work to finish.
-    Resume,
+    /// These projects start again, as after a maintenance. A container that runs has clients, or work to finish.
+    Resume(&'a BTreeSet<String>),
     /// The containers leave the module.
     Release,
 }
@@ -33,7 +33,7 @@ pub(super) struct Start<'a> {
     stack: &'a Stack,
     client: Client,
     root: &'a Path,
-    occasion: Occasion,
+    occasion: Occasion<'a>,
     record: Record,
     /// The names that this start has given to the image of its latest container, each with the ID of that.
     tags: BTreeMap<String, String>,
@@ -41,7 +41,11 @@ pub(super) struct Start<'a> {
 }
 
 impl<'a> Start<'a> {
-    pub(super) fn run(stack: &'a Stack, root: &'a Path, occasion: Occasion) -> Result<Vec<String>> {
+    pub(super) fn run(
+        stack: &'a Stack,
+        root: &'a Path,
+        occasion: Occasion<'a>,
+    ) -> Result<Vec<String>> {
         let client = stack.client();
         client.start(root)?;
         Record::drop_refused_additions(stack)?;
@@ -75,9 +79,14 @@ impl<'a> Start<'a> {
         }
     }
 
+    /// Whether its project is not resumed. Only the start of a container to which it is bound concerns it.
+    fn is_bystander(&self, entry: &Entry) -> bool {
+        matches!(self.occasion, Occasion::Resume(projects) if !projects.contains(&entry.project))
+    }
+
     fn list(&self) -> Result<Vec<Container>> {
         match self.occasion {
-            Occasion::Start | Occasion::Resume => self.stack.track(self.root),
+            Occasion::Start | Occasion::Resume(_) => self.stack.track(self.root),
             Occasion::Release => Ok(observation::partition(self.stack)?.0),
         }
     }
@@ -97,10 +106,11 @@ impl<'a> Start<'a> {
                 .iter()
                 .filter(|it| *it.1 == Dependency::Bound);
             if let Some(container) = present.get(name.as_str())
-                && entry.instances.contains_key(container.id())
-                && networks.suit(container)
                 && bound.all(|it| kept.contains_key(it.0))
-                && sidecar::replaced_owner(container, entry, &present).is_none()
+                && (self.is_bystander(entry)
+                    || entry.instances.contains_key(container.id())
+                        && networks.suit(container)
+                        && sidecar::replaced_owner(container, entry, &present).is_none())
             {
                 kept.insert(name, container.id());
             }
@@ -120,6 +130,11 @@ impl<'a> Start<'a> {
             self.save();
         }
         for name in order.iter().filter(|it| !kept.contains_key(it)) {
+            if self.is_bystander(&self.record.containers[name])
+                && !present.contains_key(name.as_str())
+            {
+                continue;
+            }
             let created = self.create(name, &images);
             if created.is_err() {
                 self.remove(&self.list()?, |it| it.name() == name)?;
@@ -188,7 +203,7 @@ impl<'a> Start<'a> {
         );
         let (is_podman, is_resumed) = (
             self.client.0 == Engine::Podman,
-            self.occasion == Occasion::Resume,
+            matches!(self.occasion, Occasion::Resume(_)),
         );
         // Podman refuses to remove a container to which one of `compose run` refers.
         let is_removable =
@@ -296,7 +311,7 @@ impl<'a> Start<'a> {
     /// The containers that need no start or restart. One that is bound to another may be in the namespaces of that one's last run.
     fn spared(&self, present: &BTreeMap<&str, &Container>) -> BTreeSet<String> {
         let mut spared = BTreeSet::new();
-        if self.occasion != Occasion::Resume {
+        if !matches!(self.occasion, Occasion::Resume(_)) {
             return spared;
         }
         let mut started = BTreeSet::new();
@@ -306,7 +321,9 @@ impl<'a> Start<'a> {
                 .get(name.as_str())
                 .is_some_and(|it| matches!(it.status(), "running" | "paused"));
             let mut needed = entry.dependencies.iter();
-            if is_up && !needed.any(|it| *it.1 == Dependency::Bound && started.contains(it.0)) {
+            if (is_up || self.is_bystander(entry))
+                && !needed.any(|it| *it.1 == Dependency::Bound && started.contains(it.0))
+            {
                 spared.insert(name);
             } else if entry.history.is_wanted {
                 started.insert(name);
@@ -326,7 +343,7 @@ impl<'a> Start<'a> {
             self.client
                 .run(&["update", "--restart", &entry.restart_policy, container.id()])?;
         }
-        if !entry.history.is_wanted {
+        if !entry.history.is_wanted || is_spared && self.is_bystander(entry) {
             return Ok(());
         }
         // Podman neither starts nor restarts a paused container.
@@ -396,19 +413,11 @@ impl<'a> Start<'a> {
             // `podman-compose` does not record its conditions.
             Dependency::Healthy | Dependency::Bound => {
                 let now = self.current(needed)?;
-                now.status() == "running" && now.health() == "starting" && !self.passes_check(&now)
+                now.status() == "running"
+                    && now.health() == "starting"
+                    && !now.passes_check(self.client)
             }
         })
-    }
-
-    /// An engine runs the first health check only after its interval, which is 30 s by default.
-    fn passes_check(&self, container: &Container) -> bool {
-        let check = self.client.command(&["exec", container.id()]);
-        check
-            .args(container.health_command())
-            .within(std::time::Duration::from_secs(5))
-            .run()
-            .is_ok()
     }
 }
 

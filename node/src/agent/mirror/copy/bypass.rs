@@ -74,7 +74,7 @@ impl BypassSearch {
     }
 }
 
-pub(super) fn search(copies: &CopyGroup) -> Outcome {
+pub(crate) fn search(copies: &CopyGroup) -> Outcome {
     let directories = Vec::from_iter(
         copies
             .copies()

@@ -65,18 +65,23 @@ impl Cover {
         }
         let (copy, list) = (Arc::clone(&self.copy), self.list.clone());
         let put_on = move || {
-            // A full disk must not cost the service.
-            if let Err(error) = list.write(&copy) {
-                tracing::warn!(
-                    "the next boot will not cover the replicated directories early: {error:#}"
-                );
-            }
+            tolerate(list.write(&copy));
             CoverGroup::over(&copy)
         };
         self.state = blocking(put_on)
             .await?
             .map_or(CoverState::Unknown, CoverState::On);
         Ok(self.is_on())
+    }
+
+    /// Changes to the directories of `copy` while the others stay mounted. `added` has the covers of the new ones.
+    pub(super) async fn regroup(&mut self, copy: Arc<CopyGroup>, added: CoverGroup) {
+        if let CoverState::On(covers) = &mut self.state {
+            covers.regroup(&copy, added);
+        }
+        (self.copy, self.was_open) = (Arc::clone(&copy), true);
+        let list = self.list.clone();
+        blocking(move || tolerate(list.amend(&copy))).await;
     }
 
     /// Uncovers the directories. While a fenced mirror is still coming off one of them, the cover stays for the next call.
@@ -157,6 +162,13 @@ pub(crate) async fn on_not_ready(member: &Member, module: &ModuleName, why: Opti
     {
         let directory = directory.clone();
         blocking(move || uncover(&directory)).await;
+    }
+}
+
+/// A full disk must not cost the service.
+fn tolerate(listed: anyhow::Result<()>) {
+    if let Err(error) = listed {
+        tracing::warn!("the next boot will not cover the replicated directories early: {error:#}");
     }
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use consensus::state::{MirrorRecord, ServerId};
-use fs_mirror::CopyGroup;
 use fs_mirror::copy::FormerCopy;
+use fs_mirror::{CopyGroup, CoverGroup};
 use tokio::time::Instant;
 
 pub(crate) use super::bypass::Clearance;
@@ -57,6 +57,11 @@ impl Directories {
 
     pub(crate) async fn uncover(&mut self, why: Uncovered) {
         self.cover.take_off(why).await;
+    }
+
+    /// See [`Cover::regroup`].
+    pub(crate) async fn regroup(&mut self, copy: Arc<CopyGroup>, added: CoverGroup) {
+        self.cover.regroup(copy, added).await;
     }
 
     /// See [`Cover::restore`].

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use super::peer_sync::greeting;
+use super::role::Served;
 use super::tuning::MirrorTuning;
 use crate::member::Member;
 
@@ -16,7 +17,7 @@ use crate::member::Member;
 pub(crate) struct LanFailover {
     pub(crate) member: Arc<Member>,
     pub(crate) module: ModuleName,
-    pub(crate) primary: Arc<PrimaryGroup>,
+    pub(crate) served: watch::Receiver<Served>,
     pub(crate) tuning: MirrorTuning,
 }
 
@@ -26,9 +27,10 @@ impl LanFailover {
         while quiet.changed().await.is_ok() {
             let session = *quiet.borrow_and_update();
             if let Some(hello) = session.and_then(|session| self.hello(session)) {
-                let directories = 0..self.primary.directory_count();
-                let silent = directories.filter(|each| self.primary.is_quiet(*each, hello.session));
-                join_all(silent.map(|each| self.move_on(each, hello.clone()))).await;
+                let primary = Arc::clone(&self.served.borrow().primary);
+                let directories = 0..primary.directory_count();
+                let silent = directories.filter(|each| primary.is_quiet(*each, hello.session));
+                join_all(silent.map(|each| self.move_on(&primary, each, hello.clone()))).await;
             }
         }
     }
@@ -44,7 +46,7 @@ impl LanFailover {
         Some(greeting(me, record, peer, session, start))
     }
 
-    async fn move_on(&self, directory: usize, hello: Hello) {
+    async fn move_on(&self, primary: &Arc<PrimaryGroup>, directory: usize, hello: Hello) {
         let (module, peer) = (&self.module, hello.to);
         let link = match self
             .member
@@ -58,10 +60,10 @@ impl LanFailover {
             }
         };
         // The old link is given up from here on, so check again: it may work by now, or the session may be over.
-        if !self.primary.is_quiet(directory, hello.session) {
+        if !primary.is_quiet(directory, hello.session) {
             return;
         }
-        let primary = Arc::clone(&self.primary);
+        let primary = Arc::clone(primary);
         match tokio::task::spawn_blocking(move || primary.resume(directory, link, &hello)).await {
             Ok(Ok(())) => tracing::info!(%module, "the stream continues over another connection"),
             Ok(Err(error)) => {

@@ -19,11 +19,12 @@ use fs_mirror::primary::replicator::LossCause;
 use fs_mirror::{Hello, PrimaryEvent, PrimaryGroup, Start};
 use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::lease_gate::LeaseGate;
 use super::pending_add::PendingAdd;
+use super::role::Served;
 use super::tuning::MirrorTuning;
 use crate::agent::PROPOSAL_DEADLINE;
 use crate::agent::mirror::copy::disk_failure::DiskFailure;
@@ -48,6 +49,8 @@ pub(crate) struct PeerSync {
     pub module: ModuleName,
     /// The mounted copy.
     pub primary: Arc<PrimaryGroup>,
+    /// Tells when that gets other directories.
+    pub served: watch::Receiver<Served>,
     /// Names the LAN of replication.
     pub tuning: MirrorTuning,
     /// The note of a proposed addition.
@@ -101,8 +104,15 @@ impl PeerSync {
                 return;
             }
             let Some(record) = self.record() else { return };
+            let served = self.served.borrow_and_update().clone();
+            if !Arc::ptr_eq(&served.primary, &self.primary) {
+                (self.primary, self.jobs.copy) = (served.primary, served.copy);
+                (obeyed, partner) = (None, None);
+            }
             let is_obeyed = self.obey(&record, &mut obeyed);
-            let peer = record.peer_of(self.member.id());
+            // Streams name a directory by its position, so none may begin before those of the record are mounted.
+            let peer = (record.peer_of(self.member.id()))
+                .filter(|_| record.directories == *served.directories);
             if std::mem::replace(&mut partner, peer) != peer {
                 self.stream.on_new_peer();
                 *self.reintegration.lock() = Reintegration::default();
@@ -127,6 +137,7 @@ impl PeerSync {
             let retry = tokio::time::sleep_until(self.started + retry_at.unwrap_or_default());
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() { return },
+                changed = self.served.changed() => if changed.is_err() { return },
                 changed = fresh.changed() => if changed.is_err() { return },
                 changed = lease.changed(), if !has_lease => if changed.is_err() { return },
                 event = self.events.recv() => match event {

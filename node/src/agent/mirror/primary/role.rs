@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::Lease;
-use consensus::state::{Epoch, ModuleName};
+use consensus::state::{Epoch, MirrorRecord, ModuleName};
 use fs_mirror::primary::replicator::OnLoneWrite;
 use fs_mirror::{CopyGroup, Gate, PrimaryEvent, PrimaryGroup, PrimaryOptions, Unmount};
 use parking_lot::Mutex;
@@ -49,6 +49,8 @@ pub(crate) struct PrimaryParts {
     pub module: ModuleName,
     /// The copy to mount.
     pub copy: Arc<CopyGroup>,
+    /// Its directories, as the record names them.
+    pub directories: Vec<String>,
     /// The packages of `<match>`.
     pub packages: std::collections::BTreeSet<String>,
     /// Names the LAN of replication.
@@ -67,10 +69,20 @@ pub(crate) struct PrimaryParts {
     pub address_wait: Duration,
 }
 
+/// The directories that a tenure has mounted.
+#[derive(Clone)]
+pub(crate) struct Served {
+    pub(super) primary: Arc<PrimaryGroup>,
+    pub(super) copy: Arc<CopyGroup>,
+    pub(super) directories: Arc<[String]>,
+}
+
 /// One tenure as primary.
 pub(crate) struct PrimaryRole {
     stage: Stage,
     primary: Arc<PrimaryGroup>,
+    served: watch::Sender<Served>,
+    on_lone_write: OnLoneWrite,
     gate: Arc<Gate>,
     addresses: Vec<AddressHolder>,
     /// No address before this time: the former primary's may still be in its kernel.
@@ -169,7 +181,13 @@ impl PrimaryRole {
         let on_lone_write: OnLoneWrite =
             Arc::new(move |epoch| record_lone_write(&member, &module, Epoch(epoch.0)));
         primary.on_lone_write(&on_lone_write);
-        let on_offline_change = move || on_lone_write(fs_mirror::Epoch(epoch.0));
+        let on_change = Arc::clone(&on_lone_write);
+        let on_offline_change = move || on_change(fs_mirror::Epoch(epoch.0));
+        let served = watch::Sender::new(Served {
+            primary: Arc::clone(&primary),
+            copy: Arc::clone(&parts.copy),
+            directories: parts.directories.into(),
+        });
         let lease_gate = Arc::new(LeaseGate {
             consensus: parts.member.consensus.clone(),
             module: parts.module.clone(),
@@ -191,7 +209,7 @@ impl PrimaryRole {
             tuning: parts.tuning.clone(),
             member: Arc::clone(&parts.member),
             module: parts.module.clone(),
-            primary: Arc::clone(&primary),
+            served: served.subscribe(),
         };
         let peer_sync = PeerSync {
             jobs: PeerJobs::new(parts.copy, &parts.tuning),
@@ -199,6 +217,7 @@ impl PrimaryRole {
             member: parts.member,
             module: parts.module.clone(),
             primary: Arc::clone(&primary),
+            served: served.subscribe(),
             addition: parts.addition,
             lease_gate: Arc::clone(&lease_gate),
             events,
@@ -213,6 +232,8 @@ impl PrimaryRole {
             _on_data: on_data,
             stage: Stage::Mounted,
             primary,
+            served,
+            on_lone_write,
             gate,
             addresses,
             addresses_from,
@@ -224,6 +245,33 @@ impl PrimaryRole {
                 tokio::spawn(peer_sync.run()),
             ]),
         })
+    }
+
+    /// Changes to the directories of `record`, whose copies are `copy`; see [`PrimaryGroup::regrouped`].
+    ///
+    /// # Errors
+    /// A mount has failed, or has not come off. The tenure is fenced then.
+    pub(crate) async fn regroup(
+        &mut self,
+        copy: &Arc<CopyGroup>,
+        record: &MirrorRecord,
+    ) -> anyhow::Result<()> {
+        let (former, copies) = (Arc::clone(&self.primary), Arc::clone(copy));
+        let on_lone_write = Arc::clone(&self.on_lone_write);
+        let epoch = fs_mirror::Epoch(record.epoch.0);
+        let regrouped = blocking(move || {
+            // The peer lacks the files of an added directory.
+            on_lone_write(epoch);
+            let regrouped = former.regrouped(&copies, epoch);
+            regrouped.inspect(|primary| primary.on_lone_write(&on_lone_write))
+        });
+        self.primary = Arc::new(regrouped.await.inspect_err(|_| self.fence())?);
+        self.served.send_replace(Served {
+            primary: Arc::clone(&self.primary),
+            copy: Arc::clone(copy),
+            directories: record.directories.as_slice().into(),
+        });
+        Ok(())
     }
 
     /// How far this primary has come.

@@ -86,6 +86,7 @@ impl MirrorAgent {
             last,
             &installed.configuration,
             &installed.tuning,
+            Arc::default(),
         )
         .await
         else {

@@ -38,10 +38,11 @@ use crate::core::mirror::planner::STEP_RETRY;
 /// first of these that is due, and the next turn follows at once:
 ///
 /// 1. The planner's step, because fencing must wait for nothing else.
-/// 2. The action of a failover rule.
-/// 3. A switchover, because `exclusive` keeps the application from starting here.
-/// 4. A failback, which is never urgent.
-/// 5. The reboot that a rule wants, once the module has left this server.
+/// 2. The change to other directories.
+/// 3. The action of a failover rule.
+/// 4. A switchover, because `exclusive` keeps the application from starting here.
+/// 5. A failback, which is never urgent.
+/// 6. The reboot that a rule wants, once the module has left this server.
 pub(super) enum Event {
     /// This server has applied more of the log.
     LogApplied,
@@ -124,6 +125,7 @@ impl MirrorAgent {
             () = self.installed.checks.changed() => Ok(Event::ResourceChanged),
             () = self.other.changed() => Ok(Event::OtherServerChanged),
             () = self.guest_move.ended() => Ok(Event::TimePassed),
+            () = self.regrouping.progressed() => Ok(Event::TimePassed),
             () = self.closing.released() => Ok(Event::TimePassed),
             () = tokio::time::sleep_until(wakeup.at) => Ok(Event::TimePassed),
         };

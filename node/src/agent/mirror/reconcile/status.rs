@@ -52,6 +52,9 @@ impl MirrorAgent {
         checks.note_replication(&stats);
         cx.report.send_modify(|report| {
             report.look(self.role.running(), wanted);
+            if !self.regrouping.is_starting() {
+                report.directories = Some(installed.recorded_directories.clone());
+            }
             report.is_script_running = installed.application.is_busy();
             report.has_left_nothing = installed.application.has_left_nothing();
             report.has_stop_failed = installed.application.has_stop_failed();

@@ -68,7 +68,10 @@ impl MirrorAgent {
                 self.perform(step, goal).await
             }
             Next::InOrder(_) if self.run_state_scripts(view.record, goal) => true,
-            Next::InOrder(Some(Step::StartApplication)) if self.installed.awaits_scripts() => {
+            Next::InOrder(Some(Step::StartApplication))
+                if self.installed.awaits_scripts()
+                    || self.installed.has_other_directories(view.record) =>
+            {
                 self.pause(SCRIPTS_LOOK);
                 false
             }
@@ -95,7 +98,7 @@ impl MirrorAgent {
             }
             Next::InOrder(None) => {
                 // The step that failed before is not needed any more.
-                self.cx.set_trouble(None);
+                self.cx.set_trouble(self.regrouping.trouble());
                 self.tend_helpers(goal).await
             }
         }
@@ -302,6 +305,7 @@ impl MirrorAgent {
             member: Arc::clone(&self.cx.member),
             module: self.cx.module.clone(),
             copy: Arc::clone(&self.installed.copy),
+            directories: self.installed.recorded_directories.clone(),
             tuning: self.installed.tuning.clone(),
             packages: self.installed.configuration.matching.packages.clone(),
             addition: Arc::clone(&self.installed.addition),

@@ -49,19 +49,53 @@ async fn ask(
 ) -> Result<ProgramReply, Status> {
     let request = ProgramRequest { before_reboot };
     let asked = async {
-        if server == member.id() {
-            return Ok(own(daemon, request).await);
+        match server == member.id() {
+            true => Ok(own(daemon, request).await),
+            false => ask_other(member, server, request).await,
         }
-        let channel = dial(member, server).await;
-        let channel = channel.map_err(|error| Status::unavailable(chain(error)))?;
-        let mut client = ReporterClient::new(channel);
-        let reply = client.read_program(request).await;
-        reply.map(tonic::Response::into_inner)
     };
-    match tokio::time::timeout(deadline, asked).await {
-        Ok(answer) => answer,
-        Err(_) => Err(Status::unavailable("it does not respond")),
+    let answer = tokio::time::timeout(deadline, asked).await;
+    answer.unwrap_or_else(|_| Err(Status::unavailable("it does not respond")))
+}
+
+async fn ask_other(
+    member: &Member,
+    server: ServerId,
+    request: ProgramRequest,
+) -> Result<ProgramReply, Status> {
+    let channel = dial(member, server).await;
+    let channel = channel.map_err(|error| Status::unavailable(chain(error)))?;
+    let mut client = ReporterClient::new(channel);
+    let reply = client.read_program(request).await;
+    reply.map(tonic::Response::into_inner)
+}
+
+/// Call it before proposing an entry that the previous release would apply in another way, or could not read. That concerns a witness too.
+pub(in crate::services) async fn require_upgraded(
+    member: &Member,
+    what: &str,
+) -> Result<(), Refusal> {
+    let state = member.state();
+    for other in state
+        .members
+        .values()
+        .filter(|other| other.id != member.id())
+    {
+        let asked = ask_other(member, other.id, ProgramRequest::default());
+        let reply = match other.is_down {
+            true => None,
+            false => tokio::time::timeout(ANSWER_DEADLINE, asked).await.ok(),
+        };
+        let (name, previous) = (&other.name, api::release::PREVIOUS);
+        let (why, next) = match reply.and_then(Result::ok) {
+            Some(reply) if !reply.version.starts_with(&format!("{previous}.")) => continue,
+            Some(_) => ("runs", "skcli cluster upgrade"),
+            None => ("does not respond, and may run", "skcli cluster status"),
+        };
+        let why = format!("{name} {why} release {previous}, which cannot do that");
+        return Err(Refusal::not_now(what, why).next(next));
     }
+    Ok(())
 }
 
 /// The programs of this member and of those that it hears, by their numbers.

@@ -104,7 +104,7 @@ pub(super) async fn add(
         let new = new.configuration();
         let preparation =
             units::Preparation::plan(&member, servers, &request, [known, new], &found).await?;
-        lines = preparation.lines(&request, new, &found);
+        lines = preparation.lines(&request, [known, new], &found);
         if !request.dry_run {
             let applied = preparation.apply(&member, module, [known, new], &found);
             Box::pin(applied).await?;
@@ -165,13 +165,14 @@ pub(super) async fn add(
         return Ok(reply.followed_by(lines));
     }
     let has_restarted = !found.replicated.is_empty() || !dropped.is_empty();
+    let needs_restart = known.parts().lacks(&new.configuration().parts()).is_some();
     // Other directories have restarted it already. The advice is to restart it.
     let change = reply.into_plan().into_iter();
     lines.extend(change.filter(|line| {
         line.is_risk() && has_restarted
             || [Kind::Step, Kind::Info, Kind::Notice].contains(&line.kind())
     }));
-    if !request.dry_run && !has_restarted && record.primary.is_some() {
+    if !request.dry_run && needs_restart && !has_restarted && record.primary.is_some() {
         let order = ModuleRequest {
             wait_s: RESTART_WAIT_S,
             ..module_request(module, &request.author, "")

@@ -17,7 +17,7 @@ use consensus::state::{
 use module::{Checker, Configuration, Package, Probe};
 
 use super::difference::difference;
-use super::directories::DirectoryChange;
+use super::directories::{DirectoryChange, require_room};
 use super::{leases, names, preflight};
 use crate::core::app::checker_change;
 use crate::core::app::checker_change::Launch;
@@ -29,7 +29,6 @@ use crate::modules::versions;
 use crate::modules::versions::Version;
 use crate::services::farm::commands;
 use crate::services::module::maintenance::detached;
-use crate::services::module::protection::host_settings::require_directories;
 use crate::services::rpc::change::VerbChange;
 use crate::services::rpc::disk_threads::STATE;
 use crate::services::rpc::lookup::{newest_outline, require_member, require_outline};
@@ -106,7 +105,8 @@ pub(crate) async fn change(
     let mut directories = None;
     if let Some(mirror) = state.modules.get(&record.name) {
         refuse_other_directories(WHAT, mirror, new.configuration())?;
-        directories = DirectoryChange::of(&state, mirror, new.configuration())?;
+        require_room(&member, WHAT, mirror.directories.len(), new.configuration()).await?;
+        directories = DirectoryChange::of(&state, mirror, [&old, &new])?;
     }
     refuse_other_local_files(WHAT, &record.name, &old, &new)?;
     refuse_checker_of_removed_address(&member, WHAT, &record.name, &old, &new).await?;
@@ -478,7 +478,6 @@ async fn prepare(
             notices.extend(preflight::check_here(member, what, &request).await?);
             continue;
         }
-        require_directories(member, what, server, new.configuration()).await?;
         let reply = preflight::check_there(member, what, &request, server).await?;
         notices.extend(reply.notices);
     }

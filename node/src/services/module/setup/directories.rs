@@ -1,4 +1,4 @@
-//! Adds or removes replicated directories, with one restart of the application.
+//! Adds or removes replicated directories, with one restart of the application, or of the Compose projects that use them.
 //!
 //! The standby stops first, so the primary alone is in sync when the change is committed, and its new directories become the source.
 
@@ -12,16 +12,19 @@ use api::plan::{Line, Plan};
 use api::v1::{ChangeReply, ModuleRequest};
 use consensus::state::command::{ChangeDirectories, SetWanted};
 use consensus::state::{ClusterState, Command, MirrorRecord, Outline, ServerId, Wanted};
+use module::{Compose, Package};
 use protect::compose::observation::ListMembers;
 
 use super::planned;
 use super::preflight::request_of;
-use crate::core::cluster::maintenance::Maintenance;
+use crate::core::app::checker_change::Launch;
+use crate::core::cluster::maintenance::{Maintenance, of_module};
 use crate::core::mirror::start_choice::last_primary;
 use crate::core::troubles::acceptances;
 use crate::daemon::Daemon;
-use crate::member::Member;
+use crate::member::{Member, unix_ms};
 use crate::modules::slots;
+use crate::services::cluster::upgrade::programs::require_upgraded;
 use crate::services::module::control::wait::{Until, WaitGoal, wait_until};
 use crate::services::module::control::{numbered, run_on, stop};
 use crate::services::module::maintenance::documents::{Editor, own_run};
@@ -32,9 +35,11 @@ use crate::services::rpc::disk_threads::{COPIES, STATE};
 use crate::services::rpc::lookup::{newest_mirror, require_member};
 use crate::services::rpc::refusal::Refusal;
 use crate::services::rpc::task;
-use crate::shell::open_files::{Bypass, Holder, about, find_bypass};
+use crate::shell::open_files::{Bypass, Holder, about, find_bypass, find_other_holder};
 
 const WHAT: &str = "the directories were not changed";
+const DIRECTORIES_MAX_OF_PREVIOUS: usize = 16;
+const SEARCH_MAX: Duration = Duration::from_secs(10);
 const STEP_MAX: Duration = Duration::from_secs(400);
 
 /// The warning that `directories` disappear from backups that stay on one file system.
@@ -42,6 +47,39 @@ pub(super) fn backup_notice(module: &str, directories: &[String]) -> Option<Stri
     (!directories.is_empty()).then(|| format!(
         "backups with --one-file-system or -x will silently skip {}; name the path in them, or use `skcli module backup {module}`", directories.join(", ")
     ))
+}
+
+/// The previous release rejects the entry that gives a module more directories than it supports.
+pub(super) async fn require_room(
+    member: &Member,
+    what: &str,
+    present: usize,
+    new: &module::Configuration,
+) -> Result<(), Refusal> {
+    match (present + 1..=new.rfs.directories.len()).contains(&(DIRECTORIES_MAX_OF_PREVIOUS + 1)) {
+        true => require_upgraded(member, what).await,
+        false => Ok(()),
+    }
+}
+
+/// Whether containers alone can tell that the `changed` directories join or leave the mirror.
+fn concerns_only_containers<'a>(
+    [old, new]: [&Package; 2],
+    mut changed: impl Iterator<Item = &'a String>,
+) -> bool {
+    let configuration = new.configuration();
+    let has_only_containers = configuration.units.is_empty() && configuration.user.is_none();
+    let all = old
+        .configuration()
+        .compose
+        .iter()
+        .zip(&configuration.compose);
+    let keeps_projects = all
+        .into_iter()
+        .any(|(old, new)| old.projects.is_subset(&new.projects));
+    keeps_projects
+        && Launch::of(old).lacks(&Launch::of(new)).is_none()
+        && (has_only_containers || changed.all(|path| Compose::is_in_volume(Path::new(path))))
 }
 
 pub(super) struct DirectoryChange {
@@ -54,6 +92,8 @@ pub(super) struct DirectoryChange {
     units: Vec<String>,
     /// Its Compose projects.
     projects: Vec<String>,
+    /// The primary keeps running, and restarts only the projects that use those directories.
+    keeps_serving: bool,
 }
 
 impl DirectoryChange {
@@ -61,8 +101,9 @@ impl DirectoryChange {
     pub(super) fn of(
         state: &ClusterState,
         record: &MirrorRecord,
-        configuration: &module::Configuration,
+        packages @ [_, package]: [&Package; 2],
     ) -> Result<Option<DirectoryChange>, Refusal> {
+        let configuration = package.configuration();
         let new = &super::config::directories_of(&record.name, configuration)[..];
         if new == record.directories || crate::modules::unfinished::is_unfinished(record) {
             return Ok(None);
@@ -70,10 +111,16 @@ impl DirectoryChange {
         let without = |all: &[String], others: &[String]| {
             Vec::from_iter(all.iter().filter(|it| !others.contains(it)).cloned())
         };
+        let (added, removed) = (
+            without(new, &record.directories),
+            without(&record.directories, new),
+        );
         let change = DirectoryChange {
+            keeps_serving: record.primary.is_some()
+                && concerns_only_containers(packages, added.iter().chain(&removed)),
             record: record.clone(),
-            added: without(new, &record.directories),
-            removed: without(&record.directories, new),
+            added,
+            removed,
             local_paths: [&request_of(configuration).local_paths, new].concat(),
             units: configuration.units.names.clone(),
             projects: (configuration.compose.iter())
@@ -133,30 +180,34 @@ impl DirectoryChange {
 
     /// Commits `command`, the new configuration.
     pub(super) async fn make(
-        self,
+        mut self,
         daemon: Arc<Daemon>,
         command: Command,
         author: String,
         is_dry_run: bool,
     ) -> Result<Plan, Refusal> {
         let member = require_member(&daemon, WHAT)?;
-        let risks = self.try_out(&daemon, &member, &command).await?;
-        let source = self.source(&member);
-        let command = match (command, source) {
-            (Command::ReconfigureModule(configuration), Some(source)) => {
-                Command::ChangeDirectories(ChangeDirectories {
-                    configuration,
-                    source,
-                })
-            }
-            (command, _) => command,
-        };
+        let (name, source) = (&self.record.name, self.source(&member));
+        let is_held = |state: &ClusterState| of_module(state, name, unix_ms()).is_some();
+        let mut risks = Plan::default();
+        // Any other user of the directories, and any obstacle, calls for a restart of the whole module.
+        self.keeps_serving = self.keeps_serving
+            && !is_held(&member.state())
+            && require_upgraded(&member, WHAT).await.is_ok()
+            && (self
+                .try_out(&daemon, &member, &self.entry(&command, source))
+                .await)
+                .is_ok_and(|risks| risks.lines.is_empty());
+        if !self.keeps_serving {
+            risks = self.try_out(&daemon, &member, &command).await?;
+        }
+        let command = self.entry(&command, source);
         let mut plan = self.plan(&member.state(), source, is_dry_run);
         plan.extend(risks.into_iter().filter(|_| is_dry_run));
         if is_dry_run {
             return Ok(plan);
         }
-        let (name, installation) = (&self.record.name, self.record.installation);
+        let installation = self.record.installation;
         let Some(primary) = self.record.primary else {
             return self
                 .commit(&daemon, &member, command, &author)
@@ -178,13 +229,7 @@ impl DirectoryChange {
         while start_again(&editor, &self.record.outline()).await.is_err() {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        let is_held = crate::core::cluster::maintenance::of_module(
-            &member.state(),
-            name,
-            crate::member::unix_ms(),
-        )
-        .is_some();
-        let servers = Vec::from_iter((!is_held).then_some(primary));
+        let servers = Vec::from_iter((!is_held(&member.state())).then_some(primary));
         let started = wait_until(
             &daemon,
             &member,
@@ -199,6 +244,24 @@ impl DirectoryChange {
         committed?;
         plan.extend(started.map_err(|it| it.after(&plan))?);
         Ok(plan)
+    }
+
+    fn entry(&self, command: &Command, source: Option<ServerId>) -> Command {
+        let (Command::ReconfigureModule(configuration), Some(source)) = (command, source) else {
+            return command.clone();
+        };
+        let change = ChangeDirectories {
+            configuration: configuration.clone(),
+            source,
+        };
+        match self.keeps_serving {
+            true => Command::ChangeServedDirectories(change),
+            false => Command::ChangeDirectories(change),
+        }
+    }
+
+    fn must_stop(&self, server: ServerId) -> bool {
+        !self.keeps_serving || self.record.primary != Some(server)
     }
 
     /// The server whose added directories count. `None` before the first start.
@@ -227,7 +290,9 @@ impl DirectoryChange {
         let mut risks = Plan::default();
         let mut trial = VerbChange::new(member, WHAT, "", true);
         for server in self.record.hosts() {
-            trial.make(self.want(server, Wanted::Stopped)).await?;
+            if self.must_stop(server) {
+                trial.make(self.want(server, Wanted::Stopped)).await?;
+            }
             let is_resync_target = self.source(member).is_some_and(|it| it != server);
             let request = ControlRequest {
                 is_resync_target,
@@ -283,9 +348,14 @@ impl DirectoryChange {
     }
 
     fn preparation(&self, is_dry_run: bool) -> ControlRequest {
+        let (units, unmounted) = match self.keeps_serving {
+            true => (Vec::new(), self.removed.clone()),
+            false => (self.units.clone(), Vec::new()),
+        };
         ControlRequest {
             directories: self.added.clone(),
-            units: self.units.clone(),
+            units,
+            unmounted,
             projects: self.projects.clone(),
             ..numbered(
                 Verb::AddDirectories,
@@ -313,15 +383,18 @@ impl DirectoryChange {
             if self.added.iter().any(|it| is_nested(&self.record, it)) {
                 run_on(daemon, member, server, self.preparation(false), WHAT).await?;
             }
-            stop::stop(
-                daemon,
-                ModuleRequest {
+            if self.must_stop(server) {
+                let request = ModuleRequest {
                     wait_s: STEP_MAX.as_secs(),
                     ..module_request(name, author, &member.name_of(server))
-                },
-            )
-            .await?;
-            run_on(daemon, member, server, self.preparation(false), WHAT).await?;
+                };
+                stop::stop(daemon, request).await?;
+            }
+            let users = run_on(daemon, member, server, self.preparation(false), WHAT).await?;
+            if !users.into_plan().lines.is_empty() {
+                let why = "another program has begun to use one of them in the meantime";
+                return Err(Refusal::not_now(WHAT, why).next("repeat the command"));
+            }
         }
         let (_, now) = newest_mirror(member, WHAT, name).await?;
         if now.package != self.record.package
@@ -374,7 +447,10 @@ impl DirectoryChange {
         plan.extend(volumes.iter().map(|it| Line::risk(format!("before the start, unmount {it} wherever it is a volume, and copy its files to the mount point"))));
         plan.extend(backup_notice(name.as_str(), &self.added).map(Line::notice));
         if record.primary.is_some() {
-            plan.push(Line::risk(format!("{name} restarts once on {source}, and cannot fail over until the resync has finished")));
+            plan.push(Line::risk(match self.keeps_serving {
+                true => format!("the projects that use these directories restart once on {source}, and {name} cannot fail over until the resync has finished"),
+                false => format!("{name} restarts once on {source}, and cannot fail over until the resync has finished"),
+            }));
         } else if chosen.is_some() {
             plan.push(Line::advice(format!(
                 "to start it: skcli module start {name} --all"
@@ -515,13 +591,15 @@ pub(crate) async fn here(
     directories.retain(|it| !is_nested(&record, it));
     let is_serving = record.primary == Some(member.id());
     let is_dry_run = request.dry_run;
-    let containers = match directories.is_empty() || request.projects.is_empty() {
-        true => Vec::new(),
-        false => {
-            let members = ListMembers(request.projects.clone());
-            task::run(&member, member.id(), WHAT, members).await?
-        }
-    };
+    let unmounted = Vec::from_iter(request.unmounted.iter().map(PathBuf::from));
+    let containers =
+        match directories.is_empty() && unmounted.is_empty() || request.projects.is_empty() {
+            true => Vec::new(),
+            false => {
+                let members = ListMembers(request.projects.clone());
+                task::run(&member, member.id(), WHAT, members).await?
+            }
+        };
     // A socket or timer starts the service of its name.
     let units = request.units.iter();
     let services = Vec::from_iter(units.map(|unit| Path::new(unit).with_extension("service")));
@@ -545,9 +623,17 @@ pub(crate) async fn here(
             let found = find_bypass(&[(&directory, root.as_fd())], is_of_module)?;
             Ok(found.map(|(_, bypass)| (path, bypass)))
         };
+        let holder = find_other_holder(&unmounted, SEARCH_MAX, is_of_module)?;
+        let of_unmounted = holder.map(|holder| {
+            (
+                holder.directory.display().to_string(),
+                Bypass::Process(holder),
+            )
+        });
         directories
             .into_iter()
             .map(search)
+            .chain([Ok(of_unmounted)])
             .collect::<std::io::Result<Vec<_>>>()
     });
     let mut risks = Vec::new();

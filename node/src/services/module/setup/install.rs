@@ -13,7 +13,6 @@ use crate::daemon::Daemon;
 use crate::member::Member;
 use crate::modules::packages;
 use crate::services::farm::commands;
-use crate::services::module::protection::host_settings::require_directories;
 use crate::services::observer::readiness;
 use crate::services::rpc::arguments::parse;
 use crate::services::rpc::change::VerbChange;
@@ -43,9 +42,7 @@ pub(crate) async fn install(
     super::existing::refuse_empty_start(&member, WHAT, &package, &servers).await?;
     super::existing::refuse_shared_units(&member, WHAT, &request.module, &package, &servers)
         .await?;
-    for server in &servers {
-        require_directories(&member, WHAT, *server, configuration).await?;
-    }
+    super::directories::require_room(&member, WHAT, 0, configuration).await?;
     let mut needs = preflight::request_of(configuration);
     needs.makes_directories = request.makes_directories && !request.dry_run;
     let mut both_have_files = false;

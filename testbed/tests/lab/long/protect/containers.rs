@@ -8,6 +8,7 @@ mod sidecars;
 mod standby;
 mod stops;
 mod surroundings;
+mod volumes;
 
 use testbed::guest::{Fault, Image};
 

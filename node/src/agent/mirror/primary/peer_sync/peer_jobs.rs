@@ -31,7 +31,7 @@ const VERIFY_LOOK_EVERY: Duration = Duration::from_secs(5);
 pub(crate) struct PeerJobs {
     pub(crate) peer_commands: PeerCommands,
     orders: mpsc::Receiver<Order>,
-    copy: Arc<CopyGroup>,
+    pub(super) copy: Arc<CopyGroup>,
     schedules: watch::Receiver<Schedules>,
     looked_at: SystemTime,
     /// The time of `verifyat` has come. The pass waits until the peer is in sync.

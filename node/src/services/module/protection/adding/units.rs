@@ -270,7 +270,7 @@ impl Preparation {
     pub(super) fn lines(
         &self,
         request: &AddPathsRequest,
-        new: &Configuration,
+        [old, new]: [&Configuration; 2],
         found: &Application,
     ) -> Plan {
         let (module, address) = (&request.module, new.addresses().first().copied());
@@ -279,8 +279,9 @@ impl Preparation {
         let mut lines = Plan::from_iter(proposal::findings(found, address, module, false));
         lines.extend(steps.into_iter().map(super::line_of(request)));
         lines.extend(risks(found, &self.adjustment, address));
+        let needs_restart = old.parts().lacks(&new.parts()).is_some();
         lines.extend(
-            (found.replicated.is_empty() && request.dry_run)
+            (needs_restart && found.replicated.is_empty() && request.dry_run)
                 .then(|| Line::risk(format!("{module} restarts once"))),
         );
         lines
