@@ -2,6 +2,7 @@
 
 mod alignment;
 mod renumber;
+mod residents;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,6 +19,7 @@ use crate::systemd::is_among;
 use crate::{Result, tree};
 pub use alignment::{Alignment, Move};
 pub use renumber::{Renumber, in_acls};
+pub(crate) use residents::Resident;
 
 /// Services of the server whose restart affects no application.
 const HARMLESS: [&str; 5] = [
@@ -51,6 +53,12 @@ pub struct Account {
 }
 
 impl Account {
+    /// `None` if that directory is missing. A home on a share is taken to exist, because asking could hang.
+    pub(crate) fn existing_home(&self) -> Option<String> {
+        let (home, mounts) = (Path::new(&self.home), tree::mounts().ok()?);
+        (!crate::paths::is_on_local_disk(home, &mounts) || home.is_dir()).then(|| self.home.clone())
+    }
+
     /// Whether clients can log in to it with an SSH key.
     pub(crate) fn has_authorized_keys(&self) -> bool {
         let keys = Path::new(&self.home).join(".ssh/authorized_keys");

@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Accounts, Kind};
-use crate::coverage::{Addition, Coverage, is_content, is_outgoing_mail};
+use crate::coverage::{Addition, Coverage, is_content, is_host_setting, is_outgoing_mail};
 use crate::fallback::starts::{self, Known};
 use crate::files::{Listing, Local, Standing};
 use crate::guard::Guard;
 use crate::logins::unprotected_homes;
 use crate::processes::Process;
 use crate::systemd::is_among;
-use crate::{Result, fallback, mosquitto, paths, processes, search, tree};
+use crate::{Result, fallback, host_settings, mosquitto, paths, processes, search, tree};
 
 /// The known databases keep their files open, and other files of their accounts are dumps.
 const UNSEARCHED_USERS: [&str; 4] = ["root", "nobody", "mysql", "postgres"];
@@ -83,7 +83,26 @@ impl Audit {
                 .iter()
                 .filter(|process| is_among(&process.unit, &units))
         };
+        let of_host = self.opened.extract_if(.., |file| is_host_setting(file));
+        host_settings::files::note(root, &self.module, of_host.collect())?;
+        let (mounts, mut with_keys) = (tree::mounts()?, accounts.residents(&coverage.replicated));
+        with_keys.retain(|user| coverage.matching.follows && user.serves_logins);
         if coverage.matching.follows {
+            // These may be read only rarely, or by a login.
+            let named = settings.mentions().into_iter().map(|(path, _)| path);
+            let named = named.filter(|path| {
+                ["/opt", "/usr/local"]
+                    .iter()
+                    .any(|top| path.starts_with(top))
+            });
+            let named = named.map(|path| paths::real_as_far_as_local(&path, &[], &mounts));
+            let named = named.filter(|path| paths::is_on_local_disk(path, &mounts));
+            let commands = with_keys.iter().flat_map(|user| user.forced_files(&mounts));
+            self.opened.extend(
+                named
+                    .chain(commands)
+                    .filter(|file| coverage.misses_read(file)),
+            );
             // The watcher sees a file when it is closed, which a running program is not.
             let archives = own()
                 .flat_map(Process::used)
@@ -91,8 +110,12 @@ impl Audit {
             let programs = own()
                 .filter_map(|process| process.link("exe"))
                 .chain(archives);
-            let is_of_distribution =
-                |file: &PathBuf| file.starts_with("/usr") && !file.starts_with("/usr/local");
+            let is_of_distribution = |file: &PathBuf| {
+                paths::is_among_packages(file)
+                    && file
+                        .metadata()
+                        .is_ok_and(|file| paths::has_build_time(&file))
+            };
             self.opened.extend(
                 programs.filter(|file| !is_of_distribution(file) && coverage.misses_read(file)),
             );
@@ -108,10 +131,7 @@ impl Audit {
             programs,
             &root.join(format!("run/sidekick/builds-{}", self.module)),
         );
-        let (mounts, has_data) = (
-            tree::mounts()?,
-            coverage.matching.follows && !coverage.replicated.is_empty(),
-        );
+        let has_data = coverage.matching.follows && !coverage.replicated.is_empty();
         let is_outside = |it: &PathBuf| {
             has_data
                 && is_content(it)
@@ -131,6 +151,11 @@ impl Audit {
                 is_data: true,
             },
         ));
+        unprotected.extend(
+            with_keys
+                .iter()
+                .flat_map(|user| user.rest_of_home(coverage)),
+        );
         let uses_homes = || {
             coverage.replicated.iter().any(|it| it.starts_with("/home"))
                 || settings

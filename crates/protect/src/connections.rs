@@ -23,10 +23,22 @@ const SERVICES_OF_SERVER: [&str; 7] = [
 ];
 
 const CONTAINER: &str = "container:";
+const FIXED: &str = "fixed:";
 
 /// The name of a container where that of a unit is expected.
 pub fn of_container(id: &str) -> String {
     format!("{CONTAINER}{id}")
+}
+
+/// The ID in a name from [`of_container`].
+pub(crate) fn container_id(name: &str) -> Option<&str> {
+    name.strip_prefix(CONTAINER)
+}
+
+/// The address and the client, if `name` stands for a connection within the application that goes to an address of its server.
+pub(crate) fn fixed_address(name: &str) -> Option<(&str, &str)> {
+    let (address, rest) = name.strip_prefix(FIXED)?.split_once(' ')?;
+    Some((address, rest.split_once(' ')?.1))
 }
 
 /// The name of whichever container publishes `port`. Its engine holds that port, so a connection shows no more.
@@ -77,6 +89,8 @@ pub struct Ends<'a> {
     pub published: &'a [u16],
     /// Those of all modules.
     pub virtual_ips: &'a [IpAddr],
+    /// The addresses of this server in its cluster.
+    pub server_ips: &'a [IpAddr],
 }
 
 impl Ends<'_> {
@@ -95,18 +109,23 @@ impl Ends<'_> {
         history.sort();
         for (_, why, unit) in history {
             // A container that is created again gets another ID.
-            partners.retain(|name, known| !is_container(name) || Some(&*known) != why.as_ref());
+            let has_id =
+                |name: &str| is_container(fixed_address(name).map_or(name, |(_, client)| client));
+            partners.retain(|name, known| !has_id(name) || Some(&*known) != why.as_ref());
             match why {
-                Some(why) => partners.insert(unit, why),
-                None => partners.remove(&unit),
-            };
+                Some(why) => _ = partners.insert(unit, why),
+                None => partners.retain(|name, _| {
+                    *name != unit && !(unit.starts_with(' ') && name.ends_with(&unit))
+                }),
+            }
         }
         let own_ports = Vec::from_iter(self.published.iter().copied().map(of_port));
         partners.retain(|name, _| !is_among(name, self.units) && !own_ports.contains(name));
     }
 
-    /// The unit at the other end, with a sentence unless the connection follows a failover. A client that no sample has met is probably a
-    /// monitor.
+    /// The unit at the other end, with a sentence unless the connection follows a failover. A unit that no sample has met as a client is
+    /// probably a monitor. No sample sees into the network of a container. For a connection within the application that follows, it
+    /// returns the end of the name that the same one to an address of the server has.
     fn partner(
         &self,
         connection: &Connection,
@@ -134,7 +153,18 @@ impl Ends<'_> {
                 tcp.map(|tcp| tcp.port())
                     .filter(|port| module::is_fixed_port(*port))?,
             ),
-            (false, true, _) if is_unit(client) && (is_sampled || follows) => client.clone(),
+            (true, true, _) => {
+                let (ip, port) = tcp.map(|tcp| (tcp.ip(), tcp.port()))?;
+                match self.server_ips.contains(&ip) && !ip.is_loopback() {
+                    true => format!("{FIXED}{ip} {port} {client}"),
+                    false => return Some((format!(" {port} {client}"), None)),
+                }
+            }
+            (false, true, _)
+                if is_unit(client) && (is_sampled || follows) || is_container(client) =>
+            {
+                client.clone()
+            }
             _ => return None,
         };
         let [client, server] = [Some(client), server.as_ref()].map(|name| {
@@ -156,6 +186,7 @@ mod tests {
             units: &["shop.service".to_owned()],
             published: &[8080],
             virtual_ips: &[[10, 0, 0, 9].into()],
+            server_ips: &[[10, 0, 0, 1].into()],
         };
         let connection = |line: &str| {
             let [client, server, address] = Vec::from_iter(line.split(' '))[..] else {
@@ -200,6 +231,8 @@ mod tests {
             ("shop shop /run/shop.sock", ""),
             ("shop - 127.0.0.1:5432", "port:5432"),
             ("shop - 127.0.0.1:8080", ""),
+            ("shop - 10.0.0.1:8080", "fixed:10.0.0.1 8080 shop"),
+            ("shop - 10.0.0.9:8080", ""),
             ("shop - 127.0.0.1:40000", ""),
             ("shop nscd /run/nscd/socket", ""),
             ("wiki db /run/db.sock", ""),
@@ -215,6 +248,7 @@ mod tests {
             units: &own,
             published: &[],
             virtual_ips: &[],
+            server_ips: &[],
         };
         let call = |client: &str, server: &str| {
             let (client, server) = (client.to_owned(), Some(server.to_owned()));
@@ -242,10 +276,31 @@ mod tests {
     }
 
     #[test]
+    fn regression_a_container_outside_the_module_counts_as_a_client() {
+        let ends = Ends {
+            units: &["db.service".to_owned()],
+            published: &[],
+            virtual_ips: &[],
+            server_ips: &[],
+        };
+        let call = Connection {
+            client: of_container("0f3a"),
+            server: Some("db.service".to_owned()),
+            address: "172.17.0.1:5432".to_owned(),
+        };
+        let mut partners = Partners::new();
+        ends.update(&mut partners, &[(call, Seen::default())]);
+        assert_eq!(Vec::from_iter(partners.into_keys()), [of_container("0f3a")]);
+    }
+
+    #[test]
     fn a_partner_stays_until_it_uses_a_virtual_ip() {
         let (local, moving) = ("shop db /run/db.sock", "shop db 10.0.0.9:5432");
         assert_eq!(partners(&[local, ""]), "db");
         assert_eq!(partners(&[local, moving]), "");
+        let fixed = "shop shop 10.0.0.1:81";
+        assert_eq!(partners(&[fixed, "shop shop 127.0.0.1:81"]), "");
+        assert_ne!(partners(&[fixed, "shop shop 127.0.0.1:82"]), "");
         assert_eq!(
             partners(&[local, &format!("{local}\n{moving}"), moving]),
             "db"

@@ -52,6 +52,20 @@ const OF_SERVER: [(&str, &str); 11] = [
         ".ansible .bash* .cache .profile .selected_editor .ssh .vim* .zsh*",
     ),
 ];
+/// The files among those that should be equal on both servers if the application reads them. The others identify the server, are
+/// generated from its packages, or are compared by their effect.
+const HOST_SETTINGS: [(&str, &str); 4] = [
+    (
+        "/etc",
+        "X11 dbus-1 environment fonts gai.conf host.conf login.defs shells",
+    ),
+    (
+        "/etc/pam.d",
+        "common-account common-auth password-auth system-auth",
+    ),
+    ("/etc/ssh", "ssh_config* ssh_known_hosts*"),
+    ("/root/.ssh", "config id_* known_hosts"),
+];
 /// Each program keeps its own files in these directories of `/etc`, as in those that end in `.d`.
 const SHARED_SETTINGS: &str = "apparmor.d/local cron.daily cron.hourly cron.monthly cron.weekly default opt pki pki/tls pki/tls/certs pki/tls/private security ssl \
     ssl/certs ssl/private sysconfig systemd systemd/system";
@@ -73,19 +87,27 @@ pub fn is_volatile(path: &Path) -> bool {
 
 /// Whether `path` is meant to differ between the servers.
 pub fn is_of_server(path: &Path) -> bool {
-    files::GENERATED.contains(&tree::name(path))
-        || OF_SERVER.iter().any(|(parent, patterns)| {
-            let name = path
-                .strip_prefix(parent)
-                .ok()
-                .and_then(|it| it.iter().next()?.to_str());
-            name.is_some_and(|name| {
-                patterns.split(' ').any(|it| {
-                    it.strip_suffix('*')
-                        .map_or(name == it, |prefix| name.starts_with(prefix))
-                })
+    files::GENERATED.contains(&tree::name(path)) || is_listed(&OF_SERVER, path)
+}
+
+/// Whether `path` belongs to the server, but is compared once the application has read it.
+pub fn is_host_setting(path: &Path) -> bool {
+    is_listed(&HOST_SETTINGS, path)
+}
+
+fn is_listed(table: &[(&str, &str)], path: &Path) -> bool {
+    table.iter().any(|(parent, patterns)| {
+        let name = path
+            .strip_prefix(parent)
+            .ok()
+            .and_then(|it| it.iter().next()?.to_str());
+        name.is_some_and(|name| {
+            patterns.split(' ').any(|it| {
+                it.strip_suffix('*')
+                    .map_or(name == it, |prefix| name.starts_with(prefix))
             })
         })
+    })
 }
 
 /// Whether the entries of this directory belong to different programs or people.
@@ -186,6 +208,11 @@ impl Coverage {
     /// Whether `path` is neither the module's, nor the server's, nor transient.
     pub fn is_open(&self, path: &Path) -> bool {
         !tree::is_below(path, self.decided()) && !is_of_server(path) && !is_transient(path)
+    }
+
+    /// Whether `file` is a setting of the host that counts once the application has read it.
+    pub fn compares_on_hosts(&self, file: &Path) -> bool {
+        self.matching.follows && is_host_setting(file) && !tree::is_below(file, self.decided())
     }
 
     /// Whether the module has decided about `directory`, or about something in it.

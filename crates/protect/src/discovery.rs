@@ -68,6 +68,8 @@ pub struct Discover {
     pub connections: Vec<(Connection, Seen)>,
     /// Those of all modules.
     pub virtual_ips: Vec<IpAddr>,
+    /// The addresses of this server in its cluster.
+    pub server_ips: Vec<IpAddr>,
     /// The units and projects are added to the module, which exists. They need no data of their own.
     pub is_addition: bool,
     /// The containers that the module has already, if projects are added.
@@ -141,6 +143,7 @@ impl Discover {
                 .as_ref()
                 .map_or(Vec::new(), containers::Containers::ports),
             virtual_ips: &self.virtual_ips,
+            server_ips: &self.server_ips,
         };
         let mut partners = Partners::new();
         ends.update(&mut partners, &self.connections);
@@ -166,6 +169,9 @@ impl Discover {
         found
             .risks
             .extend(services.iter().map(left_behind::Service::risk));
+        found
+            .risks
+            .extend(left_behind::fixed_addresses(&partners, |_| false));
         if self.is_farm {
             hang_probes::add(&subject, &mut found);
             found.keep_content();

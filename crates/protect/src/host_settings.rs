@@ -1,30 +1,31 @@
 //! The settings of a server that an application depends on, as they are in effect. No file of a module holds them, so they are compared
 //! here, and copied only on request: they apply to everything on the other server.
 
+mod alternatives;
 mod authorities;
+pub mod files;
+mod kernel;
 pub mod names;
+mod sudo;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 
 use program::Program;
 use serde::{Deserialize, Serialize};
 use store::StateFile;
 
-use crate::accounts::{Accounts, Kind};
+use crate::accounts::{Account, Accounts, Kind};
+use crate::coverage::Coverage;
+use crate::discovery::left_behind;
 use crate::error::{Context as _, Error, Result};
 use crate::guard::Guard;
 use crate::system::firewall::{self, Duty};
 use crate::systemd::{Systemd, is_among};
-use crate::{host_name, processes, standby, tree};
+use crate::{host_name, logins, processes, standby, tree};
 
-const KERNEL: &str = "/proc/sys";
-/// It sorts after `99-sysctl.conf`.
-const KERNEL_FILE: &str = "/etc/sysctl.d/zz-sidekick.conf";
-const FORWARDING: [&str; 2] = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"];
-const NAMES_OF_SERVER: [&str; 2] = ["kernel/domainname", "kernel/hostname"];
 const LOCALE_FILES: [&str; 2] = ["/etc/locale.conf", "/etc/default/locale"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Of `/etc/hosts`, and of the files of authorities.
@@ -51,6 +52,18 @@ pub enum Setting {
     ZoneRule,
     /// Whether the firewall translates addresses. Its rules name interfaces and addresses of one server, so they are never copied.
     Translation,
+    /// A digest of this file of the server, which the application has read.
+    File(PathBuf),
+    /// The rules by which this user runs `sudo` without a password, one on each line.
+    Sudo(String),
+    /// The link that update-alternatives(1) keeps for this name, and the program that it has chosen.
+    Alternative(String),
+    /// The home of a person whom the application may look up. Only the logins of a module create people.
+    Person(String),
+    /// The further groups of a user who logs in to work with the data, one on each line.
+    Groups(String),
+    /// Whether this unit runs, which works with the data outside the module.
+    Service(String),
 }
 
 /// Settings with their values.
@@ -63,8 +76,8 @@ pub struct FindHostSettings {
     pub module: String,
     /// Further units.
     pub units: Vec<String>,
-    /// Its users.
-    pub accounts: BTreeSet<String>,
+    /// Its users and paths.
+    pub coverage: Coverage,
 }
 
 /// Reads those that this server has.
@@ -82,6 +95,8 @@ pub struct ApplyHostSettings {
     pub values: Values,
     /// From [`ReadHostKeys`], for [`Setting::HostKeys`].
     pub keys: BTreeMap<String, String>,
+    /// From [`files::ReadHostFiles`], for [`Setting::File`].
+    pub files: files::Contents,
     /// Where the replaced files are saved, relative to the root directory.
     pub backup: PathBuf,
 }
@@ -101,13 +116,19 @@ pub struct Difference {
 impl std::fmt::Display for Setting {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(&match self {
-            Setting::Kernel(path) => swap_separators(path),
+            Setting::Kernel(path) => kernel::swap_separators(path),
             Setting::TimeZone | Setting::ZoneRule => "the time zone".to_owned(),
             Setting::Locale => "the locale".to_owned(),
             Setting::HostKeys => "the SSH host key".to_owned(),
             Setting::Name(name) => format!("{name} in {}", names::FILE),
             Setting::Authority(name) => format!("the certificate authority {name}"),
             Setting::Translation => "NAT in the firewall".to_owned(),
+            Setting::File(path) => path.display().to_string(),
+            Setting::Sudo(user) => format!("the sudo rules of {user}"),
+            Setting::Alternative(name) => format!("the alternative {name}"),
+            Setting::Person(name) => format!("the home of {name}"),
+            Setting::Groups(user) => format!("the groups of {user}"),
+            Setting::Service(unit) => format!("{unit}, which works with its data"),
         })
     }
 }
@@ -124,6 +145,12 @@ pub fn differences(ours: Values, theirs: &Values) -> Vec<Difference> {
         let is_same = match setting {
             Setting::Locale => spelling(&ours) == spelling(theirs),
             Setting::ZoneRule if has_names => true,
+            Setting::Alternative(_) => {
+                alternatives::release(&ours).eq(alternatives::release(theirs))
+            }
+            Setting::Sudo(_) | Setting::Groups(_) => ours
+                .lines()
+                .all(|rule| theirs.lines().any(|other| other == rule)),
             _ => ours == *theirs,
         };
         let theirs = theirs.clone();
@@ -142,16 +169,6 @@ fn spelling(locale: &str) -> String {
     locale.to_lowercase().replace('-', "")
 }
 
-/// Converts between a name such as `net.ipv4.conf.eth0/7.rp_filter` and its path.
-fn swap_separators(name: &str) -> String {
-    let swapped = name.chars().map(|sign| match sign {
-        '.' => '/',
-        '/' => '.',
-        other => other,
-    });
-    swapped.collect()
-}
-
 /// The assignments in a file of sysctl.d(5) or locale.conf(5).
 fn assignments(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let lines = text
@@ -164,18 +181,6 @@ fn assignments(text: &str) -> impl Iterator<Item = (&str, &str)> {
             value.trim().trim_matches(['"', '\'']),
         ))
     })
-}
-
-/// The paths of the kernel settings that `text` sets.
-fn kernel_paths(text: &str) -> impl Iterator<Item = String> {
-    let paths =
-        assignments(text).map(
-            |(name, _)| match name.chars().find(|sign| "./".contains(*sign)) {
-                Some('.') => swap_separators(name),
-                _ => name.trim_start_matches('/').to_owned(),
-            },
-        );
-    paths.filter(|path| module::is_program_name(path) && !NAMES_OF_SERVER.contains(&path.as_str()))
 }
 
 fn text_of(file: impl AsRef<Path>) -> String {
@@ -212,13 +217,7 @@ fn locale_file() -> &'static str {
 impl Setting {
     fn read(&self) -> Result<Option<String>> {
         Ok(match self {
-            Setting::Kernel(path) => {
-                let file = Path::new(KERNEL).join(path);
-                // The others are secrets of one server, such as `tcp_fastopen_key`.
-                let is_public = file.metadata().is_ok_and(|file| file.mode() & 0o004 != 0);
-                let value = fs::read_to_string(file).ok().filter(|_| is_public);
-                value.map(|value| Vec::from_iter(value.split_whitespace()).join(" "))
-            }
+            Setting::Kernel(path) => kernel::read(path),
             Setting::TimeZone => {
                 let link = Path::new("/etc/localtime");
                 let target = fs::read_link(link).unwrap_or_default();
@@ -281,6 +280,25 @@ impl Setting {
                 let is_on = firewall::duties()?.contains(&Duty::Nat);
                 Some(if is_on { "on" } else { NONE }.to_owned())
             }
+            Setting::File(path) => Some(or_none(files::digest(path)?)),
+            Setting::Sudo(user) => Some(or_none(sudo::rules(user)?)),
+            Setting::Alternative(name) => Some(or_none(alternatives::read(name))),
+            Setting::Groups(name) => {
+                let accounts = Accounts::read([name.clone()])?;
+                let user = accounts.named(Kind::User, name);
+                user.map(|user| or_none(user.groups.get(1..).unwrap_or_default().join("\n")))
+            }
+            Setting::Service(unit) => {
+                let is_running = processes::all().iter().any(|process| process.unit == *unit);
+                Some(if is_running { "running" } else { NONE }.to_owned())
+            }
+            Setting::Person(name) => {
+                let accounts = Accounts::read([name.clone()])?;
+                let person = accounts.named(Kind::User, name);
+                Some(or_none(
+                    person.and_then(Account::existing_home).unwrap_or_default(),
+                ))
+            }
         })
     }
 }
@@ -288,15 +306,15 @@ impl Setting {
 impl FindHostSettings {
     pub(crate) fn run(mut self, root: &Path) -> Result<Values> {
         self.units.extend(Guard::new(root, &self.module).units());
-        let mut files = tree::children(Path::new("/etc/sysctl.d"));
-        files.retain(|file| {
-            file.extension()
-                .is_some_and(|extension| extension == "conf")
-        });
-        files.push("/etc/sysctl.conf".into());
-        let texts = Vec::from_iter(files.iter().map(text_of));
-        let configured = texts.iter().flat_map(|text| kernel_paths(text));
-        let mut wanted = BTreeSet::from_iter(configured.map(Setting::Kernel));
+        let mut wanted = BTreeSet::from_iter(kernel::chosen().map(Setting::Kernel));
+        let Coverage {
+            replicated,
+            matching,
+        } = &self.coverage;
+        let processes = processes::all();
+        let own = Vec::from_iter(
+            (processes.iter()).filter(|process| is_among(&process.unit, &self.units)),
+        );
         // A container has its own.
         if !self.units.is_empty() {
             wanted.extend([Setting::TimeZone, Setting::ZoneRule, Setting::Locale]);
@@ -304,23 +322,41 @@ impl FindHostSettings {
             wanted.extend(listed.into_iter().take(NAMES_MAX).map(Setting::Name));
             let added = authorities::all().into_iter().take(NAMES_MAX);
             wanted.extend(added.map(Setting::Authority));
+            let programs =
+                BTreeSet::from_iter(own.iter().filter_map(|process| process.link("exe")));
+            wanted
+                .extend(alternatives::chosen(&programs, &matching.files).map(Setting::Alternative));
+            let read = files::noted(root, &self.module);
+            wanted.extend(
+                read.filter(|file| self.coverage.compares_on_hosts(file))
+                    .map(Setting::File),
+            );
+            let unprivileged = matching.accounts.iter().filter(|name| *name != "root");
+            wanted.extend(unprivileged.cloned().map(Setting::Sudo));
+            let people = logins::looked_up(root, &self.coverage)?;
+            wanted.extend(people.into_iter().take(NAMES_MAX).map(Setting::Person));
         }
-        let accounts = Accounts::read(self.accounts.iter().cloned())?;
-        let mut users = self
-            .accounts
-            .iter()
-            .filter_map(|name| accounts.named(Kind::User, name));
-        if users.any(|user| user.id != 0 && user.has_authorized_keys()) {
+        let accounts = Accounts::read(matching.accounts.iter().cloned())?;
+        let mut users =
+            (matching.accounts.iter()).filter_map(|name| accounts.named(Kind::User, name));
+        let residents = accounts.residents(replicated);
+        if users.any(|user| user.id != 0 && user.has_authorized_keys())
+            || residents.iter().any(|user| user.serves_logins)
+        {
             wanted.insert(Setting::HostKeys);
         }
+        // The module gives its own accounts their groups, and the logins those of people.
+        let mut others = residents;
+        others.retain(|user| !matching.has_logins && !matching.accounts.contains(user.name));
+        let at_work = others.iter().filter(|user| user.serves_logins);
+        wanted.extend(at_work.map(|user| Setting::Groups(user.name.to_owned())));
+        let sharing = left_behind::sharing(root, &self.units, &processes, replicated, &others)?;
+        wanted.extend(sharing.into_iter().map(Setting::Service));
         let mut values = ReadHostSettings(Vec::from_iter(wanted)).run(root)?;
         // Other programs, such as Docker, turn these on for themselves.
-        let mut processes = processes::all().into_iter();
-        if processes.any(|process| {
-            is_among(&process.unit, &self.units)
-                && process.used().any(|file| file == Path::new("/dev/net/tun"))
-        }) {
-            let forwarding = FORWARDING.map(|path| Setting::Kernel(path.to_owned()));
+        let mut used = own.iter().flat_map(|process| process.used());
+        if used.any(|file| file == Path::new("/dev/net/tun")) {
+            let forwarding = kernel::FORWARDING.map(|path| Setting::Kernel(path.to_owned()));
             let of_gateway = ReadHostSettings([&forwarding[..], &[Setting::Translation]].concat());
             values.extend(
                 of_gateway
@@ -365,7 +401,7 @@ impl ApplyHostSettings {
             .try_for_each(|(setting, value)| require_possible(setting, value))?;
         for (setting, value) in &self.values {
             match setting {
-                Setting::Kernel(path) => set_kernel(path, value)?,
+                Setting::Kernel(path) => kernel::set(path, value)?,
                 Setting::TimeZone => {
                     drop(Program::new("timedatectl", &["set-timezone", "--", value]).run()?)
                 }
@@ -392,7 +428,24 @@ impl ApplyHostSettings {
                         authorities::trust(&file, value)?;
                     }
                 }
-                Setting::ZoneRule | Setting::Translation => {}
+                Setting::File(path) => {
+                    self.save(root, path)?;
+                    files::write(path, &self.files)?;
+                }
+                Setting::Sudo(user) => {
+                    self.save(root, &sudo::file(user))?;
+                    sudo::grant(user, value)?;
+                }
+                Setting::Alternative(name) => alternatives::choose(name, value)?,
+                Setting::Groups(user) => {
+                    let groups = value.replace('\n', ",");
+                    Program::new("usermod", &["--append", "--groups", &groups, "--", user])
+                        .run()?;
+                }
+                Setting::ZoneRule
+                | Setting::Translation
+                | Setting::Person(_)
+                | Setting::Service(_) => {}
             }
         }
         Ok(())
@@ -452,6 +505,21 @@ fn overwrite(file: &Path, text: &str) -> std::io::Result<()> {
     opened.sync_all()
 }
 
+fn require_groups(names: &str) -> Result<()> {
+    let accounts = Accounts::read(names.lines().map(str::to_owned))?;
+    match names
+        .lines()
+        .find(|name| accounts.named(Kind::Group, name).is_none())
+    {
+        Some(name) => Err(Error::new(
+            format!("it lacks the group {name}"),
+            module::shell_words(&["groupadd", name])
+                + "    # there, unless a package brings it; then repeat the command",
+        )),
+        None => Ok(()),
+    }
+}
+
 fn require_possible(setting: &Setting, value: &str) -> Result<()> {
     if *setting == Setting::HostKeys && key_files().is_empty() {
         return Err(Error::new(
@@ -459,11 +527,13 @@ fn require_possible(setting: &Setting, value: &str) -> Result<()> {
             "install openssh-server there, and repeat the command",
         ));
     }
-    if let Setting::Authority(_) = setting {
-        return authorities::store().map(drop);
-    }
-    if *setting != Setting::Locale {
-        return Ok(());
+    match setting {
+        Setting::Authority(_) => return authorities::store().map(drop),
+        Setting::Sudo(_) => return sudo::require_valid(value),
+        Setting::Alternative(_) => return alternatives::require_installed(value),
+        Setting::Groups(_) => return require_groups(value),
+        Setting::Locale => {}
+        _ => return Ok(()),
     }
     let installed = spelling(&Program::new("locale", &["--all-locales"]).run()?);
     let mut needed = value
@@ -480,42 +550,9 @@ fn require_possible(setting: &Setting, value: &str) -> Result<()> {
     }
 }
 
-/// The file is written only once the kernel has accepted the value. The value is withdrawn if it would not last.
-fn set_kernel(path: &str, value: &str) -> Result<()> {
-    let (file, name) = (Path::new(KERNEL).join(path), swap_separators(path));
-    let before = fs::read(&file).at("read", &file)?;
-    fs::write(&file, format!("{value}\n")).at("write", &file)?;
-    let text = text_of(KERNEL_FILE);
-    let mut all = BTreeMap::from_iter(assignments(&text));
-    all.insert(&name, value);
-    let lines = String::from_iter(
-        all.iter()
-            .map(|(name, value)| format!("{name} = {value}\n")),
-    );
-    let text = format!(
-        "# From the other server, by `skcli module match --host-settings`. These override all other files.\n{lines}"
-    );
-    tree::replace(Path::new(KERNEL_FILE), text.as_bytes())
-        .inspect_err(|_| drop(fs::write(&file, before)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_file_of_sysctl_names_paths_below_proc() {
-        let text = "# vm.swappiness = 1\r\n vm.max_map_count=1\r\n-net.ipv4.conf.eth0/7.rp_filter = 2\nnet/ipv4/conf/eth0.8/forwarding = 1\n\
-            ; a = b\nkernel.hostname = s1\nnet/../../../etc/shadow = 1";
-        let expected = [
-            "vm/max_map_count",
-            "net/ipv4/conf/eth0.7/rp_filter",
-            "net/ipv4/conf/eth0.8/forwarding",
-        ];
-        assert_eq!(Vec::from_iter(kernel_paths(text)), expected);
-        let setting = Setting::Kernel(expected[1].to_owned());
-        assert_eq!(setting.to_string(), "net.ipv4.conf.eth0/7.rp_filter");
-    }
 
     #[test]
     fn another_spelling_or_a_missing_setting_is_no_difference() {
@@ -535,12 +572,6 @@ mod tests {
             Vec::from_iter(found.into_iter().map(|found| found.setting)),
             [Setting::TimeZone]
         );
-    }
-
-    #[test]
-    fn a_secret_of_the_kernel_is_not_read() {
-        let is_read = |path: &str| Setting::Kernel(path.to_owned()).read().unwrap().is_some();
-        assert!(is_read("net/ipv4/tcp_fastopen") && !is_read("net/ipv4/tcp_fastopen_key"));
     }
 
     #[test]

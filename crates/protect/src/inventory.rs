@@ -198,6 +198,8 @@ impl Survey {
         connected.retain(|service| service.module.as_ref() != Some(&self.module));
         let services = left_behind::merged(connected, declared);
         left_behind.extend(services.iter().map(left_behind::Service::sentence));
+        let is_named = |address: &str| files.values().any(|entry| entry.has_word(address));
+        left_behind.extend(left_behind::fixed_addresses(&self.partners, is_named));
         Ok(Summary {
             addable_units: services
                 .into_iter()

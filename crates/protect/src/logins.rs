@@ -17,7 +17,7 @@ use crate::error::{Context as _, Result};
 use crate::tree;
 pub use apply::ChangeLogins;
 pub(crate) use apply::lock;
-pub(crate) use homes::unprotected_homes;
+pub(crate) use homes::{looked_up, unprotected_homes};
 pub use plan::{LoginPlan, Occasion};
 
 /// In place of a module's name for the transactions of account files, which several modules may share. No module can have it.
@@ -193,7 +193,12 @@ impl Privileges {
         ))
     }
 
-    fn parse(sudoers: &str) -> Privileges {
+    /// Whether sudoers(5) has this word.
+    pub(crate) fn names(&self, user: &str) -> bool {
+        self.words.contains(user)
+    }
+
+    pub(crate) fn parse(sudoers: &str) -> Privileges {
         let lines = sudoers.lines().filter_map(|it| it.split('#').next());
         let words =
             lines.flat_map(|it| it.split(|it: char| it.is_whitespace() || ",=\"".contains(it)));

@@ -87,6 +87,17 @@ fn is_scratch_file(name: &str) -> bool {
         || parts.any(|part| KINDS.contains(&part) || FURTHER_EXTENSIONS.contains(&part))
 }
 
+/// Whether `path` is where the distribution keeps its programs.
+pub fn is_among_packages(path: &Path) -> bool {
+    path.starts_with("/usr") && !path.starts_with("/usr/local")
+}
+
+/// A package gives its files the second of their build, whereas an edit sets the present time.
+pub fn has_build_time(file: &std::fs::Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    file.mtime() < file.ctime() && file.mtime_nsec() == 0
+}
+
 /// Whether a file system of this type keeps data on this server alone. Accessing another one may block.
 pub fn is_local_disk(kind: &str) -> bool {
     [

@@ -39,6 +39,7 @@ use crate::guest::migration::{CancelMove, DiscardGuest, ExpectGuest, SendGuest};
 use crate::guest::observation::{GuestSummary, ListGuests, Observation, ObserveGuest};
 use crate::guest::requirements::CheckHost;
 use crate::host_name::SetHostName;
+use crate::host_settings::files::{Contents, ReadHostFiles};
 use crate::host_settings::{
     ApplyHostSettings, FindHostSettings, ReadHostKeys, ReadHostSettings, Values,
 };
@@ -125,6 +126,7 @@ tasks! {
     FindHostSettings -> Values,
     ReadHostSettings -> Values,
     ReadHostKeys -> BTreeMap<String, String>,
+    ReadHostFiles -> Contents,
     ApplyHostSettings -> (),
     TakeProfile -> Profile,
     CheckStandby -> Vec<OwnData>,

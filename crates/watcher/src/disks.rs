@@ -12,8 +12,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use fanotify::FileHandle;
 use mountinfo::Mount;
-use protect::coverage::is_of_server;
+use protect::coverage::{is_host_setting, is_of_server};
 use protect::paths::is_transient;
+use protect::paths::{has_build_time, is_among_packages};
 use protect::paths::{is_local_disk, is_on_local_disk};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
@@ -177,12 +178,9 @@ impl Disks {
                 continue;
             };
             if access.kind == Kind::Read {
-                if may_hold_settings(&directory) {
-                    let paths = names
-                        .iter()
-                        .map(|it| directory.join(&it.0))
-                        .filter(|it| it.to_str().is_some() && !is_transient(it))
-                        .collect();
+                let paths = names.iter().map(|(name, _)| directory.join(name));
+                let paths = Vec::from_iter(paths.filter(|path| may_be_setting(path, &self.mounts)));
+                if !paths.is_empty() {
                     state.table.lock().add_read(&access.owner, paths, now);
                 }
                 continue;
@@ -262,19 +260,16 @@ fn add_written(state: &State, access: &Access, files: Vec<(PathBuf, Metadata)>, 
 }
 
 /// `/etc` has its own queue, and the distribution's files would displace all others.
-fn may_hold_settings(directory: &Path) -> bool {
-    let is_of_system = [
-        "/bin",
-        "/etc",
-        "/lib",
-        "/lib64",
-        "/sbin",
-        "/usr",
-        "/var/cache",
-    ]
-    .iter()
-    .any(|it| directory.starts_with(it));
-    (!is_of_system || directory.starts_with("/usr/local")) && !is_of_server(directory)
+fn may_be_setting(path: &Path, mounts: &[Mount]) -> bool {
+    let is_of_system = ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/var/cache"]
+        .iter()
+        .any(|top| path.starts_with(top));
+    let is_added = || regular_file(path, mounts).is_some_and(|file| !has_build_time(&file));
+    path.to_str().is_some()
+        && !is_of_system
+        && !is_transient(path)
+        && (!is_of_server(path) || is_host_setting(path))
+        && (!is_among_packages(path) || is_added())
 }
 
 /// Returns the ids of the mount and of the whole file system, which differ for a subvolume.

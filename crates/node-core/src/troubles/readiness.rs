@@ -456,12 +456,14 @@ fn links_outside(module: &str, surveys: &[Surveyed<'_>]) -> Option<Finding> {
             .iter()
             .flat_map(|(_, survey)| survey.links_outside.clone()),
     )?;
-    let next = "skcli cluster check    # after moving that data into a replicated directory";
+    let next = format!(
+        "skcli module add {module} --dir DIRECTORY    # with that of each target; or move that data into a replicated directory"
+    );
     Some(Finding::new(
         Kind::LinkOutside,
         module,
         &[("module", module), ("names", &names)],
-        next,
+        &next,
     ))
 }
 

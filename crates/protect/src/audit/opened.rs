@@ -98,19 +98,24 @@ impl Opened {
         all.filter_map(|(path, summary)| (*summary == Summary::Program).then_some(path))
     }
 
-    /// Without `follow="on"`, the application was set up on each server, so its files outside `/etc` only have to exist.
+    /// Without `follow="on"`, the application was set up on each server, so its files outside `/etc` only have to exist. So do those
+    /// among the packages, where each server generates its own caches.
     pub fn shortfall(&self, standby: &Opened, coverage: &Coverage) -> Shortfall {
         let (mut found, mut by_directory) = (Shortfall::default(), BTreeMap::<_, Vec<_>>::new());
         for (path, ours) in &self.0 {
             let is_setting = path.starts_with("/etc");
+            let is_among_packages = paths::is_among_packages(path);
+            let must_be_equal = is_setting || coverage.matching.follows && !is_among_packages;
             if standby
                 .0
                 .get(path)
-                .is_some_and(|it| it == ours || !is_setting && !coverage.matching.follows)
+                .is_some_and(|it| it == ours || !must_be_equal)
+                || is_among_packages && !coverage.matching.follows
             {
                 continue;
             }
             let may_replicate = !is_setting
+                && !is_among_packages
                 && *ours != Summary::Program
                 && !coverage.replicated.is_empty()
                 && coverage.is_open(path);
@@ -168,11 +173,9 @@ pub(super) fn links_to(top: &Path, opened: &BTreeSet<PathBuf>) -> Vec<PathBuf> {
     links
 }
 
-/// A package gives its files the second of their build, whereas an edit sets the present time.
 fn has_build_time(path: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
     path.metadata()
-        .is_ok_and(|it| it.mtime() < it.ctime() && it.mtime_nsec() == 0)
+        .is_ok_and(|file| paths::has_build_time(&file))
 }
 
 fn is_program(path: &Path) -> bool {
@@ -204,6 +207,15 @@ fn each_differing_file_gets_a_remedy_that_works() {
             None,
             "/opt/shop/lib/table",
         ),
+        (
+            true,
+            "/usr/lib/shop/hook",
+            Digest(1),
+            None,
+            "--file /usr/lib/shop/hook",
+        ),
+        (true, "/usr/lib/shop/index", Digest(1), Some(Digest(2)), ""),
+        (false, "/usr/lib/shop/hook", Digest(1), None, ""),
         (true, "/opt/tool/run", Program, None, "/opt/tool/run"),
         (true, "/opt/tool/run", Program, Some(Program), ""),
     ] {

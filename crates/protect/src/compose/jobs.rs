@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use module::shell_words;
 
 use super::container::Container;
+use crate::accounts::{Account, Accounts, Kind};
 use crate::coverage::Coverage;
 use crate::discovery::left_behind::cron_files;
 use crate::discovery::{is_shared, paths_in};
@@ -83,8 +84,15 @@ pub(crate) fn left_behind(
     coverage: &Coverage,
 ) -> Result<Vec<Job>> {
     let (names, mut jobs) = (Names::of(containers), Vec::new());
+    let accounts = Accounts::read([])?;
     for file in cron_files() {
-        let text = tree::read_settings(&file, SCRIPT_BYTES_MAX);
+        let mut text = tree::read_settings(&file, SCRIPT_BYTES_MAX);
+        let owner = accounts.named(Kind::User, tree::name(&file));
+        if let Some(home) = owner.and_then(Account::existing_home) {
+            text = text
+                .replace("~/", &format!("{home}/"))
+                .replace("$HOME", &home);
+        }
         let commands = match text.starts_with("#!") {
             true => vec![text.as_str()],
             false => Vec::from_iter(

@@ -346,7 +346,10 @@ impl Containers {
         found.risks.extend(
             storage::neighbours(root, &self.stack, &self.own, &self.others)
                 .into_iter()
-                .map(|(why, _)| why + "; name its project with a further --compose"),
+                .map(|(why, other)| match other.is_of_compose() {
+                    true => why + "; name its project with a further --compose",
+                    false => why + "; move it into a Compose file of the module",
+                }),
         );
         let coverage = Coverage {
             replicated: found.replicated.keys().cloned().collect(),

@@ -438,6 +438,16 @@ impl<'a> Search<'a> {
         }) else {
             return Ok(());
         };
+        if mount.source == "sidekick" {
+            let why = format!("another module replicates {}", directory.display());
+            let option = local_option(directory);
+            return Err(Error::new(
+                why,
+                format!(
+                    "add these units to that module with `skcli module add`; or, if they do not use it, repeat the command with {option}"
+                ),
+            ));
+        }
         let why = format!(
             "{} is on {} ({}), and only a local disk can be replicated",
             directory.display(),

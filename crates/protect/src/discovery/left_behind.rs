@@ -1,6 +1,7 @@
 //! The services, containers and cron jobs that work with an application, but would not follow its failover. The plan of `protect` lists them, and so
 //! does each survey.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use module::{Engine, Matching, shell_words};
 
 use super::units::NEEDS;
 use super::{SHARED_USERS, paths_in};
+use crate::accounts::{Accounts, Resident};
 use crate::compose::container::Container;
 use crate::compose::engine::Client;
 use crate::connections::{self, Partners};
@@ -200,6 +202,67 @@ pub(crate) fn declared(
     Ok(others.iter().filter_map(risk).collect())
 }
 
+/// The running services outside `units` that work with the `replicated` directories: they name one, write there, or run as one of `residents`.
+pub(crate) fn sharing(
+    root: &Path,
+    units: &[String],
+    processes: &[processes::Process],
+    replicated: &[PathBuf],
+    residents: &[Resident<'_>],
+) -> Result<Vec<String>> {
+    if replicated.is_empty() || root != Path::new("/") {
+        return Ok(Vec::new());
+    }
+    let shares = |unit: &Unit| {
+        let command = unit
+            .list(&["ExecStart", "WorkingDirectory", "ReadWritePaths"])
+            .join(" ");
+        let own = processes.iter().filter(|process| process.unit == unit.id());
+        let written = own
+            .flat_map(processes::Process::written)
+            .map(|(file, _)| file);
+        residents.iter().any(|user| user.name == unit.get("User"))
+            || paths_in(&command)
+                .chain(written)
+                .any(|path| tree::is_below(&path, replicated))
+    };
+    let mut others = super::running::services(&Systemd::of(root), processes)?;
+    others.retain(|other| {
+        !is_among(other.id(), units)
+            && !guard::drop_in(root, other.id()).exists()
+            && other.get("Type") != "oneshot"
+            && shares(other)
+    });
+    Ok(others.iter().map(|other| other.id().to_owned()).collect())
+}
+
+/// A sentence for each part of the application that still connects to another one at an address of its server. A unit may have got that
+/// address from its host name, so it counts only while `is_named` finds the address in its settings.
+pub(crate) fn fixed_addresses(partners: &Partners, is_named: impl Fn(&str) -> bool) -> Vec<String> {
+    let groups = LazyCell::new(|| {
+        String::from_iter(
+            processes::all()
+                .iter()
+                .map(processes::Process::control_groups),
+        )
+    });
+    let sentence = |(name, why): (&String, &String)| {
+        let (address, client) = connections::fixed_address(name)?;
+        let (counts, advice) = match connections::container_id(client) {
+            Some(id) => (
+                groups.contains(id),
+                "use the name of its service or the virtual IP, and create the container again",
+            ),
+            None => (
+                is_named(address),
+                "use 127.0.0.1 or the virtual IP in its settings",
+            ),
+        };
+        counts.then(|| format!("{why}, which a failover does not move; {advice}"))
+    };
+    partners.iter().filter_map(sentence).collect()
+}
+
 /// Each service once. A connection is the better evidence.
 pub(crate) fn merged(mut connected: Vec<Service>, declared: Vec<Service>) -> Vec<Service> {
     connected.extend(declared);
@@ -266,7 +329,16 @@ pub(crate) fn cron_jobs(
     directories: &[PathBuf],
 ) -> Option<String> {
     let unit = units.first()?;
-    let mut users = matching.accounts.clone();
+    let (mut users, accounts) = (
+        matching.accounts.clone(),
+        Accounts::read([]).unwrap_or_default(),
+    );
+    users.extend(
+        accounts
+            .residents(directories)
+            .iter()
+            .map(|user| user.name.to_owned()),
+    );
     users.retain(|it| !SHARED_USERS.contains(&it.as_str()));
     let concerns = |path: &PathBuf| {
         let (text, name) = (

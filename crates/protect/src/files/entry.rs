@@ -141,6 +141,16 @@ impl Entry {
         self.content == Content::Directory
     }
 
+    /// Whether a file has `word` outside its comments, and not as a part of a longer name or address.
+    pub(crate) fn has_word(&self, word: &str) -> bool {
+        let text = String::from_utf8(self.bytes()).unwrap_or_default();
+        let lines = text.lines().filter_map(|line| line.split('#').next());
+        let mut words = lines.flat_map(|line| {
+            line.split(|sign: char| !sign.is_alphanumeric() && !word.contains(sign))
+        });
+        words.any(|other| other == word)
+    }
+
     /// The content of a file, or the target of a link.
     pub fn bytes(&self) -> Vec<u8> {
         match &self.content {

@@ -189,6 +189,19 @@ pub(in crate::services) fn virtual_ips(member: &crate::member::Member) -> Vec<st
         .collect()
 }
 
+/// Those of `server` in its cluster.
+pub(in crate::services) fn addresses_of(
+    member: &crate::member::Member,
+    server: consensus::state::ServerId,
+) -> Vec<std::net::IpAddr> {
+    let state = member.state();
+    let known = state.members.get(&server).into_iter();
+    known
+        .flat_map(|known| &known.addresses)
+        .map(std::net::SocketAddr::ip)
+        .collect()
+}
+
 /// The first `limit` items, and the number of the others.
 fn abridged(items: impl IntoIterator<Item = impl ToString>, limit: usize) -> String {
     let mut items = items.into_iter();

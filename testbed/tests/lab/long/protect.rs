@@ -9,6 +9,7 @@ mod databases;
 mod farms;
 mod faults;
 mod following;
+mod hosts;
 mod housekeeping;
 mod no_loss;
 mod recovery;

@@ -1,12 +1,11 @@
 //! Compares the settings of the two hosts, for the plan and the status, and serves `skcli module match --host-settings`.
 
-use std::net::SocketAddr;
-
 use api::peer::v1::AdvisedResult;
 use api::peer::v1::ProbeOutcome::Failed;
 use api::plan::{Line, Plan};
 use api::v1::MatchRequest;
 use consensus::state::ServerId;
+use protect::host_settings::files::{self, ReadHostFiles};
 use protect::host_settings::{
     self, ApplyHostSettings, Difference, FindHostSettings, ReadHostKeys, ReadHostSettings, Setting,
     names,
@@ -42,11 +41,7 @@ impl HostDifferences {
             false => task::run(member, target, what, ReadHostSettings(settings)).await?,
         };
         let mut found = host_settings::differences(ours, &theirs);
-        let state = member.state();
-        let [of_source, of_target] = servers.map(|server| {
-            let known = state.members.get(&server).into_iter();
-            Vec::from_iter(known.flat_map(|known| &known.addresses).map(SocketAddr::ip))
-        });
+        let [of_source, of_target] = servers.map(|server| super::addresses_of(member, server));
         let meanings = names::Servers {
             source: of_source,
             target: of_target,
@@ -75,10 +70,26 @@ impl HostDifferences {
                             theirs,
                             ..
                         }: &Difference| match setting {
-            Setting::HostKeys | Setting::Authority(_) => setting.to_string(),
+            Setting::HostKeys
+            | Setting::Authority(_)
+            | Setting::File(_)
+            | Setting::Sudo(_)
+            | Setting::Groups(_) => setting.to_string(),
             _ => format!("{setting} ({ours} on {source}, {theirs} on {target})"),
         };
-        let next = match self.found.first()?.setting {
+        let first = self
+            .found
+            .iter()
+            .min_by_key(|found| !is_copied(&found.setting))?;
+        let next = match first.setting {
+            Setting::File(ref path) if !files::is_copied(path) => format!(
+                "pam-auth-update    # on {target}, or authselect, once it has the same modules of PAM as {source}"
+            ),
+            Setting::Person(_) => format!("skcli module add {module} --logins"),
+            Setting::Service(ref unit) => {
+                let add = module::shell_words(&["skcli", "module", "add", module, "--unit", unit]);
+                format!("{add}    # on {source}; or run it on both servers")
+            }
             Setting::Translation => format!(
                 "nft list ruleset    # on {source}; then let a service such as nftables load the same NAT rules on {target}, or protect the whole server instead"
             ),
@@ -105,6 +116,16 @@ impl HostDifferences {
     }
 }
 
+fn is_copied(setting: &Setting) -> bool {
+    match setting {
+        Setting::File(path) => files::is_copied(path),
+        Setting::ZoneRule | Setting::Translation | Setting::Person(_) | Setting::Service(_) => {
+            false
+        }
+        _ => true,
+    }
+}
+
 pub(super) async fn copy(
     member: &Member,
     servers @ [source, target]: [ServerId; 2],
@@ -113,9 +134,7 @@ pub(super) async fn copy(
 ) -> Result<Plan, Refusal> {
     let mut all = HostDifferences::find(member, WHAT, servers, wanted).await?;
     let ([here, there], backup) = (all.names.clone(), crate::shell::task::backup_directory());
-    let copied = Vec::from_iter(all.found.extract_if(.., |found| {
-        !matches!(found.setting, Setting::ZoneRule | Setting::Translation)
-    }));
+    let copied = Vec::from_iter(all.found.extract_if(.., |found| is_copied(&found.setting)));
     let has_keys = copied
         .iter()
         .any(|found| found.setting == Setting::HostKeys);
@@ -125,6 +144,9 @@ pub(super) async fn copy(
             backup.with_file_name("").display()
         ),
         Setting::Authority(_) => format!("on {there}, {setting} is copied from {here}, and trusted; a former file of that name is saved and replaced"),
+        Setting::File(_) => format!("on {there}, {setting} is copied from {here}; the former file is saved"),
+        Setting::Groups(user) => format!("on {there}, {user} joins these groups: {}", wanted.replace('\n', ", ")),
+        Setting::Sudo(_) => format!("on {there}, sudo gets these rules: {}", wanted.replace('\n', "; ")),
         _ => format!("on {there}, {setting} changes from {theirs} to {wanted}"),
     }));
     if !request.dry_run && !copied.is_empty() {
@@ -138,6 +160,11 @@ pub(super) async fn copy(
             true => task::run(member, source, WHAT, ReadHostKeys).await?,
             false => Default::default(),
         };
+        let paths = copied.iter().filter_map(|found| match &found.setting {
+            Setting::File(path) => Some(path.clone()),
+            _ => None,
+        });
+        let files = task::run(member, source, WHAT, ReadHostFiles(paths.collect())).await?;
         let values = Vec::from_iter(
             copied
                 .into_iter()
@@ -150,6 +177,7 @@ pub(super) async fn copy(
             ApplyHostSettings {
                 values,
                 keys,
+                files,
                 backup,
             },
         )
@@ -169,10 +197,9 @@ pub(super) async fn copy(
             "SSH clients that know {there} will report a changed host key"
         ))
     }));
-    lines
-        .extend(all.finding().map(|(names, next)| {
-            Line::risk(format!("this is never copied: {names}; see: {next}"))
-        }));
+    lines.extend(all.finding().map(|(names, next)| {
+        Line::risk(format!("this command does not copy {names}; see: {next}"))
+    }));
     if lines.lines.is_empty() {
         lines.push(format!(
             "the settings of the hosts of {} match",
@@ -191,17 +218,4 @@ pub(super) async fn require_tests(
     task::run(member, server, what, ReadHostSettings(Vec::new()))
         .await
         .map(drop)
-}
-
-/// Nor would that release open one with more than 16 directories.
-pub(in crate::services) async fn require_directories(
-    member: &Member,
-    what: &str,
-    server: ServerId,
-    configuration: &module::Configuration,
-) -> Result<(), Refusal> {
-    match configuration.rfs.directories.len() {
-        ..=16 => Ok(()),
-        _ => require_tests(member, what, server).await,
-    }
 }

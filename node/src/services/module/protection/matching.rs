@@ -65,7 +65,7 @@ pub(super) async fn run(
         let wanted = FindHostSettings {
             module: module.clone(),
             units: package.configuration().units.names.clone(),
-            accounts: package.configuration().matching.accounts.clone(),
+            coverage: protect::coverage::Coverage::of(package.configuration()),
         };
         let lines = host_settings::copy(&member, servers, wanted, &request).await?;
         if !request.dry_run {

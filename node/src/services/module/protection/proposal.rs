@@ -210,6 +210,7 @@ pub(super) async fn discover(
     (request.written, request.opened) = (&activity.written | &activity.fresh, activity.opened);
     (request.renames, request.connections) = (activity.renames, activity.connections);
     request.virtual_ips = super::virtual_ips(member);
+    request.server_ips = super::addresses_of(member, member.id());
     let mut application = task::run(member, member.id(), WHAT, request).await?;
     application.risks.extend(activity.unwatched.map(|why| {
         format!("files that the application writes elsewhere may go unnoticed, because {why}")
@@ -330,7 +331,10 @@ async fn released_with(address: IpAddr) -> Result<Option<String>, Refusal> {
     let found = tokio::task::spawn_blocking(move || runtime::released_with(address)).await;
     found
         .map_err(|error| Refusal::failed(WHAT, error.to_string()))?
-        .map_err(|error| Refusal::failed(WHAT, error.to_string()))
+        .map_err(|error| {
+            Refusal::failed(WHAT, error.to_string())
+                .next("systemctl status    # then repeat the command")
+        })
 }
 
 /// An installation only warns of an address that is in use.

@@ -300,7 +300,7 @@ impl Round {
                 let wanted = FindHostSettings {
                     module: self.request.module.clone(),
                     units: Vec::new(),
-                    accounts: matching.accounts.clone(),
+                    coverage: self.request.coverage.clone(),
                 };
                 let hosts = HostDifferences::find(&member, WHAT, [member.id(), standby], wanted);
                 match hosts.await {

@@ -50,7 +50,13 @@ pub(super) async fn watch(
     activity.scratch = scratch
         .filter_map(|it| Some(it.parent()?.to_owned()))
         .collect();
-    activity.opened.retain(|it| coverage.is_open(it));
+    let of_host = activity
+        .read
+        .extract_if(.., |file| coverage.compares_on_hosts(file));
+    activity.opened.extend(of_host);
+    activity
+        .opened
+        .retain(|file| coverage.is_open(file) || coverage.compares_on_hosts(file));
     activity
         .written
         .retain(|it| coverage.of_write(it).is_some());

@@ -29,7 +29,7 @@ use crate::core::troubles::probes::balancer::{self as direct, blocked_only_on};
 use crate::core::troubles::probes::network::{self, PORTS_MAX};
 use crate::core::troubles::probes::port_loss::PortLoss;
 use crate::modules::probe_table::{ModuleEntry, Run};
-use crate::services::module::protection::virtual_ips;
+use crate::services::module::protection::{addresses_of, virtual_ips};
 use crate::services::observer::dial;
 use crate::shell::blocking::blocking;
 use crate::shell::open_files::footprint::{Footprint, PLACES_MAX};
@@ -478,6 +478,7 @@ impl Prober {
                 units: &[units, ContainerCheck::owners(subject, self.run)].concat(),
                 published: &Vec::from_iter(published.iter().map(SocketAddr::port)),
                 virtual_ips: &virtual_ips(&subject.member),
+                server_ips: &addresses_of(&subject.member, subject.member.id()),
             };
             let mut partners = served.record.partners.drain().collect();
             ends.update(&mut partners, &activity.connections);

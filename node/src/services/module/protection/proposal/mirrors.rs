@@ -52,7 +52,10 @@ pub(in super::super) async fn propose(order: &Order) -> Result<Proposal, Refusal
     let on_hosts = FindHostSettings {
         module: request.module.clone(),
         units: application.guarded.clone(),
-        accounts: application.matching.accounts.clone(),
+        coverage: protect::coverage::Coverage {
+            replicated: application.replicated.keys().cloned().collect(),
+            matching: application.matching.clone(),
+        },
     };
     application.risks.extend(
         match HostDifferences::find(member, WHAT, servers, on_hosts).await {

@@ -118,52 +118,52 @@ fn projects_are_added_to_a_running_module() {
     pair.run("s1", "[ -z \"$(docker ps -q)\" ]");
 }
 
-/// One container with 61 named volumes and two anonymous ones. With the record, these are as many directories as a module can have.
-const HOARD: &str = r#"tar --create /bin/busybox --dereference 2>/dev/null | docker import - site:1
-mkdir /opt/hoard; cd /opt/hoard
-echo "{services: {hoard: {image: 'site:1', container_name: hoard, restart: always, stop_signal: SIGKILL,
-    command: [/bin/busybox, sh, -c, 'echo start >>/scratch/starts; echo start >/v/0/starts; exec /bin/busybox sleep 1d'], volumes: [/v/0, $(seq 61 | sed 's|.*|v&:/v/&,|' | xargs) /scratch]}},
-    volumes: {$(seq -f 'v%g: {},' 61)}}" >compose.yaml
-docker compose up -d 2>/dev/null"#;
+/// A project in the home of a user who logs in through a forced command, has a cron job, and runs a service of the host. The container
+/// asks itself at the server's address, and its health check is due only after an hour.
+const FORGE: &str = r#"tar --create /bin/busybox --dereference 2>/dev/null | docker import - site:1
+useradd --create-home --groups docker forge; cd /home/forge; mkdir -p .ssh app/data; echo page >app/data/index.html; echo 10.77.1.1 >app/data/peer
+ssh-keygen -qN '' -f /mnt/nas/key; echo "command=\"/opt/shim\" $(cat /mnt/nas/key.pub)" >.ssh/authorized_keys
+printf '#!/bin/sh\nexec docker exec web /bin/busybox cat /data/index.html\n' >/opt/shim; chmod +x /opt/shim
+cd app; echo "{name: forge, services: {web: {image: 'site:1', container_name: web, restart: always, stop_signal: SIGKILL, volumes: ['./data:/data'], ports: ['8080:80'],
+    healthcheck: {test: [CMD, /bin/busybox, 'true'], interval: 1h},
+    command: [/bin/busybox, sh, -c, '/bin/busybox httpd -h /data; while /bin/busybox sleep 2; do /bin/busybox wget -qO- \$\$(/bin/busybox cat /data/peer):8080; done']}}}" >compose.yaml
+docker compose up -d; chown -R forge: /home/forge
+echo '0 3 * * * cd ~/app && docker compose ps' | crontab -u forge -
+printf '[Service]\nUser=forge\nExecStart=sleep 1d\n' >/etc/systemd/system/intake.service; systemctl start intake"#;
 
 #[test]
 #[ignore = "needs a lab"]
-fn regression_an_abandoned_volume_makes_room_in_a_full_module() {
-    let docker = "apt-get install --no-install-recommends docker.io docker-cli docker-compose busybox-static";
-    let pair = Pair::prepared(Image::Engines, [docker, docker]);
-    pair.run("s1", HOARD);
+fn regression_the_user_of_a_project_and_the_address_of_its_server_count() {
+    let docker = "apt-get install --no-install-recommends docker.io docker-cli docker-compose iptables busybox-static openssh-server";
+    let pair = Pair::prepared(Image::Whole, [docker, docker]);
+    pair.run(
+        "s2",
+        "rm /etc/ssh/ssh_host_*; ssh-keygen -A; systemctl restart ssh",
+    );
+    pair.run("s1", FORGE);
     pair.form_cluster();
     pair.run(
         "s1",
-        "skcli protect --compose hoard --address 10.77.1.100 --yes | tail -n 1",
+        "skcli protect --compose forge --address 10.77.1.100 --yes",
     );
-    let scratch = r#"docker inspect -f '{{range .Mounts}}{{if eq .Destination "/scratch"}}{{.Source}}{{end}}{{end}}' hoard"#;
-    let abandoned = pair.run("s1", scratch);
-    pair.run(
-        "s1",
-        &format!(
-            "chattr +a {abandoned}/starts; cd /opt/hoard; docker compose down; docker compose up -d"
-        ),
-    );
-    pair.follow_advice("s1", "is only on this server");
-    pair.wait_healthy();
-    let is_plain = format!(
-        "! findmnt {abandoned} && lsattr {abandoned}/starts | grep '^-*a' && chattr -a {abandoned}/starts"
-    );
-    pair.on_both(&is_plain);
-    let again = pair.run(
-        "s1",
-        &format!("skcli module add hoard --drop {abandoned} --yes"),
-    );
-    assert!(again.contains("nothing to do"), "{again}");
 
-    for _ in 0..2 {
-        pair.run("s1", "skcli module switchover hoard --wait 60");
-        pair.run("s1", "skcli module status hoard | grep 'SECOND (Ready)'");
-    }
-    pair.run("s1", "docker exec hoard /bin/busybox sh -c 'for v in /v/* /scratch; do echo order >$v/order; done'; ps -o nlwp,rss -C sknode");
-    pair.cut("s1");
-    pair.until("s2", "docker exec hoard /bin/busybox sh -c '/bin/busybox cat /v/*/order /scratch/order' | grep -c order | grep -x 63");
-    pair.power_on("s1");
+    pair.wait_reported("s1", "at 10.77.1.1:8080, which a failover does not move");
+    pair.wait_reported("s1", "/var/spool/cron/crontabs/forge");
+    pair.run("s1", "crontab -r -u forge; cd /home/forge/app; echo 10.77.1.100 >data/peer; docker compose up -d --force-recreate");
+    pair.follow_advice("s1", "/home/forge/.ssh");
+    pair.follow_advice("s1", "the groups of forge");
+    pair.follow_advice("s1", "intake.service, which works with its data");
     pair.wait_healthy();
+    pair.run("s1", "skcli module drill forge");
+
+    let login = "ssh -i /mnt/nas/key -o UserKnownHostsFile=/mnt/nas/known forge@10.77.1.100";
+    pair.run(
+        "s2",
+        &format!("{login} -o StrictHostKeyChecking=accept-new | grep page"),
+    );
+    pair.cut("s1");
+    pair.until(
+        "s2",
+        &format!("{login} -o StrictHostKeyChecking=yes | grep page && systemctl is-active intake"),
+    );
 }
