@@ -172,15 +172,12 @@ pub struct StopProjects {
 }
 
 impl StopProjects {
-    /// Returns their names, also when it is repeated.
+    /// Returns their names, also when it is repeated. It must not save the record: the former configuration is still in force, and its
+    /// observation would drop the added projects from it, with their history.
     pub(crate) fn run(self, root: &Path) -> Result<BTreeSet<String>> {
-        let (stack, guard) = (&self.stack, self.stack.guard(root));
-        let _lock = guard.lock()?;
+        let stack = &self.stack;
+        let _lock = stack.guard(root).lock()?;
         let containers = stack.track(root)?;
-        if guard.has(Flag::Started) {
-            // A container that was created since the last observation must be known to the next start.
-            observation::record(stack, root, &containers)?;
-        }
         let mounts = tree::mounts()?;
         let real = |path: &PathBuf| paths::real_as_far_as_local(path, &[], &mounts);
         let directories = Vec::from_iter(self.directories.iter().map(real));
