@@ -147,7 +147,7 @@ impl Discover {
         };
         let mut partners = Partners::new();
         ends.update(&mut partners, &self.connections);
-        let mut connected = left_behind::connected(root, ends.units, &partners)?;
+        let mut connected = left_behind::connected(root, ends.units, &found.matching, &partners)?;
         connected
             .retain(|service| !self.is_addition || service.module.as_ref() != Some(&self.module));
         data::find(root, &subject, &hints, &connected, &mut found)?;

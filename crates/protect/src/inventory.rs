@@ -194,7 +194,7 @@ impl Survey {
             false => Vec::new(),
         };
         // A former primary reports them too, because the new one cannot see a connection that fails.
-        let mut connected = left_behind::connected(root, &units, &self.partners)?;
+        let mut connected = left_behind::connected(root, &units, &self.matching, &self.partners)?;
         connected.retain(|service| service.module.as_ref() != Some(&self.module));
         let services = left_behind::merged(connected, declared);
         left_behind.extend(services.iter().map(left_behind::Service::sentence));

@@ -82,10 +82,11 @@ impl Service {
 }
 
 /// The `partners` that are still in use, apart from `units`, which may include containers.
-/// The job of a timer is none, because it runs on each server by itself.
+/// The job of a timer is none, because it runs on each server by itself. So does a helper of its runtime.
 pub(crate) fn connected(
     root: &Path,
     units: &[String],
+    matching: &Matching,
     partners: &Partners,
 ) -> Result<Vec<Service>> {
     let (mut names, others): (Vec<_>, Vec<_>) =
@@ -102,7 +103,13 @@ pub(crate) fn connected(
                 .filter_map(|container| of_container(container, partners, &guarded)),
         );
     }
-    for other in Systemd::of(root).show(&names)? {
+    let mut others = Systemd::of(root).show(&names)?;
+    if !others.is_empty() {
+        let own = Vec::from_iter(units.iter().filter(|name| connections::is_unit(name)));
+        let (own, processes) = (Systemd::of(root).show(&own)?, processes::all());
+        others.retain(|other| !is_runtime_helper(other, &own, matching, &processes));
+    }
+    for other in others {
         let module = blocked
             .iter()
             .find(|(_, units)| is_among(other.id(), units));

@@ -92,6 +92,11 @@ fn run_round(round: &str) {
         "{ eventually verify old; store new; change; } >/dev/null",
     );
     follow_advice("s1");
+    // Each server runs its own helper of Erlang, which package scripts need on the standby too.
+    pair.run(
+        "s2",
+        "test ! -e /etc/systemd/system/epmd.service.d/zz-sidekick.conf",
+    );
     pair.cut("s1");
     verify("s2");
 
